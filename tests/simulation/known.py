@@ -6,6 +6,9 @@ from tests.simulation.outcomes import Violation
 
 # By their names. A pattern is searched in `RULE: DETAILS`, and must match no other fault.
 CASES: dict[str, str] = {
+    "a colleague's copy onto itself takes a file from its owner": (
+        r"^access: [^:]* unasked: after the colleague \w+ copies modes/(\S+) onto itself [^}]*}: \1 "
+    ),
     "the restore of a backup ignores a newer archive": r"gives up a newer state without naming it: the backup lacks",
 }
 

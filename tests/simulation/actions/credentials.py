@@ -1,0 +1,284 @@
+"""Users, access keys, roles, sessions and presigned URLs come and go (docs/s3/users.md, roles.md and setup.md)."""
+
+import contextlib
+import dataclasses
+import json
+import math
+import random
+import re
+import threading
+import time
+import urllib.parse
+from dataclasses import dataclass
+
+from tests.simulation.catalog import Feature, action
+from tests.simulation.clients.file_system import Refused
+from tests.simulation.clients.s3 import S3, Response
+from tests.simulation.clients.users import Anonymous, Session, command, presign, printed_key
+from tests.simulation.oracle.credentials import ABSENT, PRESENT, SKEW_SECONDS_MAX, Conditions, Credential, Ledger, present
+from tests.simulation.outcomes import Inapplicable, Violation
+from tests.simulation.sharing import pick
+
+BUCKET, GROUP, ROLE = "vault", "auditors", "reader"
+# Dana has her permission from a policy of her own, and Erin from her group.
+USERS = ("dana", "erin")
+# A limited credential reads only the first.
+OBJECTS = (f"/{BUCKET}/summary", f"/{BUCKET}/details")
+CACHE_SECONDS, SESSION_SECONDS = 10, 3600
+TRUST = {"Statement": {"Effect": "Allow", "Principal": {"AWS": USERS}, "Action": "sts:AssumeRole"}}
+REFUSALS = {"Conflict": r"(?i)not.found|not exist|already|has no |no such"}
+
+
+def reading(path: str) -> str:
+    return json.dumps({"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{path[1:]}"}})
+
+
+def gets(client: S3, url: str) -> bool:
+    return client.call("GET", url, refusals=[400, 403, 404]).status == 200
+
+
+def form(client: S3, action: str, **fields: object) -> Response:
+    """A request to IAM or STS."""
+    body = urllib.parse.urlencode({"Action": action, **fields}).encode()
+    return client.call("POST", "/", body, {"content-type": "application/x-www-form-urlencoded"}, refusals=[400, 403])
+
+
+@dataclass(frozen=True)
+class Signer:
+    name: str
+    client: S3
+    # The user or role whose permission it has.
+    principal: str
+    conditions: Conditions
+    is_limited: bool = False
+    expires: float = math.inf
+
+
+class Issuing(Feature):
+    """Tries a credential after each step, and all of them when a revocation must have taken effect."""
+
+    def open_ledger(self, cache_seconds: float) -> None:
+        self.ledger, self.lock = Ledger(cache_seconds), threading.Lock()
+        self.credentials: list[Credential] = []
+        self._choice, self._due = random.Random(self.run.plan.schedule), list[float]()
+        self.run.repeat(f"holders of {self.NAME}", 1, lambda _: self.check_if_due())
+
+    def ozone(self, *words: object, user: str | None = None, input: str = "") -> bytes:
+        try:
+            return command(self.run, user, *words, input=input.encode(), refusals=REFUSALS)
+        finally:
+            self._due.append(time.monotonic() + self.ledger.cache_seconds)
+
+    def add(self, credential: Credential) -> None:
+        self.credentials.append(credential)
+        self.check(credential)
+
+    def check(self, credential: Credential) -> None:
+        self.ledger.check(credential, SKEW_SECONDS_MAX if self.run.latency.disturbances else 2)
+
+    def check_if_due(self) -> None:
+        if self._due and self._due[0] < time.monotonic():
+            self._due = [it for it in self._due if it >= time.monotonic()]
+            self.check_all()
+
+    def check_all(self) -> None:
+        for credential in self.credentials:
+            self.check(credential)
+
+    def after_step(self) -> None:
+        if self.credentials:
+            self.check(self._choice.choice(self.credentials))
+
+    def roll_back(self, since: float) -> None:
+        self.ledger.roll_back(since)
+
+    def verify(self) -> None:
+        time.sleep(self.ledger.cache_seconds)
+        self.check_all()
+
+
+class Credentials(Issuing):
+    NAME, CHANCE, NEEDS = "credentials", 0, ("access-control",)
+
+    def start(self) -> None:
+        self.open_ledger(CACHE_SECONDS)
+        self.signers: list[Signer] = []
+        # The additional ones, with their first signer.
+        self.keys: dict[str, Signer] = {}
+        self.limit = self.site.root / "limit.json"
+        self.limit.write_text(reading(OBJECTS[0]))
+        S3(self.run).call("PUT", f"/{BUCKET}")
+        for path in OBJECTS:
+            S3(self.run).call("PUT", path, b"confidential")
+        self.ozone("admin", "policy", "set", "--group", GROUP, "reads", "-", input=reading(f"/{BUCKET}/*"))
+        for user in USERS:
+            self.add_user(user)
+        self.add_role()
+
+    def delete_all(self) -> None:
+        for path in OBJECTS:
+            S3(self.run).call("DELETE", path)
+
+    def add_signer(self, signer: Signer) -> None:
+        self.signers.append(signer)
+        for path in OBJECTS if signer.is_limited else OBJECTS[:1]:
+            self.add_reader(signer, path, signer.client, path)
+
+    def add_reader(self, signer: Signer, path: str, client: S3, url: str) -> None:
+        beyond_limit = ["a wider policy"] if signer.is_limited and path != OBJECTS[0] else []
+        conditions = {**signer.conditions, **present(f"the permission of {signer.principal}", *beyond_limit)}
+        name = f"{signer.name}, reading {path},"
+        self.add(Credential(name, lambda: gets(client, url), conditions, signer.expires))
+
+    def add_user(self, user: str) -> None:
+        with self.ledger.setting({f"the user {user}": self.ledger.new(), f"the secret of {user}": self.ledger.new()}) as conditions:
+            key = printed_key(self.ozone("admin", "user", "add", user, "-e"))
+        self.add_signer(Signer(f"the first key of {user}", S3(self.run, key), user, conditions))
+        self.set_permission(user, PRESENT)
+
+    def add_role(self) -> None:
+        with self.ledger.setting({"the role": self.ledger.new()}):
+            self.ozone("admin", "role", "add", ROLE, "--trust", "-", input=json.dumps(TRUST))
+        self.set_permission(ROLE, PRESENT)
+
+    def set_permission(self, principal: str, value: int) -> None:
+        holder = ["--role", ROLE] if principal == ROLE else [principal]
+        with self.ledger.setting({f"the permission of {principal}": value}):
+            if principal == "erin":
+                self.ozone("admin", "group", "add" if value else "remove", GROUP, principal)
+            elif value:
+                self.ozone("admin", "policy", "set", *holder, "reads", "-", input=reading(f"/{BUCKET}/*"))
+            else:
+                self.ozone("admin", "policy", "remove", *holder, "reads")
+
+    def signer(self, choice: random.Random) -> Signer:
+        """Mostly a valid one."""
+        return choice.choice([*(it for it in self.signers if self.ledger.may_hold(it.conditions)), choice.choice(self.signers)])
+
+    def existing_user(self, choice: random.Random) -> str:
+        return pick(choice, (user for user in USERS if ABSENT not in self.ledger.possible(f"the user {user}")))
+
+    @action(covers=["admin user add", "admin user remove", "s3 revokesecret", "GetS3Secret", "RevokeS3Secret"])
+    def replace_user(self, choice: random.Random) -> None:
+        """The new user of that name revives no credential of the old one."""
+        user = choice.choice(USERS)
+        words, facts = choice.choice([(["admin", "user", "remove"], [f"the permission of {user}"]), (["s3", "revokesecret", "-y", "-u"], [])])
+        with self.lock:
+            with contextlib.suppress(Inapplicable), self.ledger.setting(dict.fromkeys([f"the user {user}", *facts], ABSENT)):
+                self.ozone(*words, user)
+            time.sleep(choice.choice([0, 0, CACHE_SECONDS + 2]))
+            self.add_user(user)
+
+    @action(covers=["admin user renew", "s3 setsecret", "SetS3Secret"])
+    def renew_secret(self, choice: random.Random) -> None:
+        with self.lock:
+            user = self.existing_user(choice)
+            words = choice.choice([["admin", "user", "renew"], ["s3", "setsecret", "-s", choice.randbytes(12).hex(), "-u"]])
+            with self.ledger.setting({f"the secret of {user}": self.ledger.new()}) as conditions:
+                key = printed_key(self.ozone(*words, user, "-e"))
+            self.add_signer(Signer(f"a renewed key of {user}", S3(self.run, key), user, conditions | self.ledger.unchanged(f"the user {user}")))
+
+    @action(weight=2, covers=["admin policy set", "admin policy remove", "admin group add", "admin group remove"])
+    def change_permission(self, choice: random.Random) -> None:
+        with self.lock:
+            principal = choice.choice([self.existing_user(choice), ROLE])
+            if PRESENT in self.ledger.possible(f"the permission of {principal}"):
+                self.set_permission(principal, ABSENT)
+                time.sleep(choice.choice([0, CACHE_SECONDS + 2]))
+            self.set_permission(principal, PRESENT)
+
+    @action(weight=3, covers=["admin access-key add", "ChangeIdentity"])
+    def add_key(self, choice: random.Random) -> None:
+        with self.lock:
+            user, is_limited, name = self.existing_user(choice), choice.random() < 0.5, f"key {self.ledger.new()}"
+            with self.ledger.setting({name: self.ledger.new(), f"the enabling of {name}": PRESENT}) as conditions:
+                key = printed_key(self.ozone("admin", "access-key", "add", "-u", user, "-e", *["--policy", self.limit] * is_limited))
+            self.keys[key[0]] = Signer(name, S3(self.run, key), user, conditions | self.ledger.unchanged(f"the user {user}"), is_limited)
+            self.add_signer(self.keys[key[0]])
+
+    @action(weight=3, covers=["admin access-key disable", "admin access-key enable", "admin access-key remove"])
+    def change_key(self, choice: random.Random) -> None:
+        with self.lock:
+            id, verb = pick(choice, list(self.keys)[-3:]), choice.choice(["disable", "disable", "enable", "remove"])
+            key = self.keys[id]
+            with self.ledger.setting({key.name if verb == "remove" else f"the enabling of {key.name}": PRESENT if verb == "enable" else ABSENT}):
+                self.ozone("admin", "access-key", verb, id, "-u", key.principal)
+
+    @action(weight=2, covers=["admin apply"])
+    def rotate_by_file(self, choice: random.Random) -> None:
+        """The key stays limited or disabled. The file would recreate one that was removed."""
+
+        def exists(key: Signer) -> bool:
+            return all(self.ledger.possible(fact) == key.conditions[fact] for fact in (key.name, f"the user {key.principal}"))
+
+        with self.lock:
+            id, secret = pick(choice, (id for id, key in self.keys.items() if exists(key))), choice.randbytes(12).hex()
+            key, began = self.keys[id], time.monotonic()
+            with self.ledger.setting({key.name: self.ledger.new()}) as conditions:
+                self.ozone("admin", "apply", "-", input=json.dumps({"users": {key.principal: {"keys": {id: {"secret": secret}}}}}))
+            if not self.run.latency.is_outage(began):
+                self.keys[id] = dataclasses.replace(key, client=S3(self.run, (id, secret)), conditions={**key.conditions, **conditions})
+                self.add_signer(self.keys[id])
+
+    @action(weight=2, covers=["admin role add", "admin role renew", "admin role remove", "admin role update"])
+    def change_role(self, choice: random.Random) -> None:
+        effects = {"renew": {"the role": self.ledger.new()}, "remove": {"the role": ABSENT, f"the permission of {ROLE}": ABSENT}, "update": {}}
+        verb = choice.choice(list(effects))
+        with self.lock:
+            with contextlib.suppress(Inapplicable), self.ledger.setting(effects[verb]):
+                self.ozone("admin", "role", verb, ROLE, *["--description", choice.random()] * (verb == "update"))
+            if ABSENT in self.ledger.possible("the role"):
+                self.add_role()
+
+    @action(weight=5, covers=["ReadIdentity"])
+    def begin_session(self, choice: random.Random) -> None:
+        parent, has_role, is_limited = self.signer(choice), choice.random() < 0.5, choice.random() < 0.4
+        fields = {"RoleArn": f"arn:aws:iam:::role/{ROLE if has_role else 'any'}", "RoleSessionName": "job"} if has_role or is_limited else {}
+        fields |= {"Policy": reading(OBJECTS[0])} if is_limited else {}
+        response = form(parent.client, "AssumeRole" if fields else "GetSessionToken", DurationSeconds=SESSION_SECONDS, **fields)
+        if response.status != 200:
+            raise Inapplicable
+        id, secret, token = (re.findall(f"<{it}>(.*?)<", response.body.decode())[0] for it in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
+        role = self.ledger.unchanged("the role", response.began - CACHE_SECONDS) if has_role else {}
+        session = Signer(
+            name=f"a session of {'the role by ' * has_role}{parent.name}",
+            client=Session(self.run, (id, secret), token),
+            principal=ROLE if has_role else parent.principal,
+            conditions={**role, **parent.conditions},
+            is_limited=is_limited or parent.is_limited,
+            expires=min(parent.expires, response.began + SESSION_SECONDS),
+        )
+        self.add_signer(session)
+
+    @action(weight=2)
+    def share_link(self, choice: random.Random) -> None:
+        signer, path, seconds = self.signer(choice), choice.choice(OBJECTS), choice.choice([20, 86_400])
+        link = dataclasses.replace(signer, name=f"a link of {signer.name}", expires=min(signer.expires, time.monotonic() + seconds))
+        self.add_reader(link, path, Anonymous(self.run), presign(signer.client, path, seconds))
+
+    @action()
+    def ask_for_key(self, choice: random.Random) -> None:
+        """Limited and temporary credentials get none."""
+        signers = {it.name: it for it in self.signers if it.is_limited or isinstance(it.client, Session)}
+        signer = signers[pick(choice, signers)]
+        if form(signer.client, "CreateAccessKey").status == 200:
+            raise Violation("access: it grows unasked", f"{signer.name} has created an access key")
+
+    @action(covers=[f"admin {it}" for it in ("user list", "group list", "policy list", "policy show", "role list", "role show", "access-key list")])
+    def review(self, choice: random.Random) -> None:
+        """A listing has what exists, and nothing that was removed."""
+        listings = [
+            ("user list", "dana", "the user dana"),
+            ("access-key list -u erin", "erin", "the user erin"),
+            ("group list", "erin", "the permission of erin"),
+            ("policy list dana", "reads", "the permission of dana"),
+            ("policy show dana reads", BUCKET, "the permission of dana"),
+            ("role list", ROLE, "the role"),
+            (f"role show {ROLE}", "sts:AssumeRole", "the role"),
+        ]
+        words, text, fact = choice.choice(listings)
+        began, printed = time.monotonic(), b""
+        with contextlib.suppress(Refused):
+            printed = command(self.run, None, "admin", *words.split(), refusals=REFUSALS)
+        if (text.encode() in printed) not in map(bool, self.ledger.possible(fact, began)):
+            raise Violation("access: a listing is wrong", f"admin {words} about {fact}: {printed!r}")

@@ -1,0 +1,126 @@
+"""Alice shares a bucket through S3 ACLs and a bucket policy, and restrains them with Block Public Access (docs/s3/users.md)."""
+
+import json
+import posixpath
+import random
+from collections.abc import Iterator, Mapping, Sequence, Set
+
+from tests.simulation.actions.secure import Users
+from tests.simulation.catalog import action
+from tests.simulation.clients.users import Anonymous
+from tests.simulation.oracle.access import ANONYMOUS, ANY_CONTENT, EVERYBODY, SNAPSHOTS, USERS, Change, View, contents, is_within
+from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.sharing import BUCKET_LAYOUTS, DIRECTORIES, PATHS, Sharing
+
+OWNER, GUESTS = "alice", ("bob", "carol")
+CANNED_ACLS: dict[str, Set[str]] = {"private": set(), "public-read": EVERYBODY, "authenticated-read": set(USERS)}
+BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+EVERYWHERE = (*DIRECTORIES, SNAPSHOTS)
+CACHE_SECONDS = 1
+# A private object in each directory, which never changes. Its readers are those whom the policy admits.
+WITNESS = "witness"
+
+
+class Grants(Sharing):
+    NAME, CHANCE, VOLUME = "grants", 0, "s3v"
+    NEEDS = ("access-control", "users")
+    readers, superuser = (*GUESTS, ANONYMOUS), OWNER
+
+    def create_bucket(self, choice: random.Random) -> None:
+        self.clients = self.run.feature(Users).clients | {ANONYMOUS: Anonymous(self.run)}
+        self.run.ozone("sh", "bucket", "create", self.root, "--user", OWNER, "--layout", choice.choice(BUCKET_LAYOUTS))
+        self.put_policy([])
+        for directory in DIRECTORIES:
+            self.s3(OWNER, "PUT", f"{directory}/{WITNESS}", bytes(next(self.lengths)))
+        for path in PATHS:
+            self.s3(OWNER, "PUT", path, bytes(next(self.lengths)), self.upload_headers(choice))
+
+    def put_policy(self, rules: Sequence[tuple[str, str, str]]) -> None:
+        """A rule for reading has an effect, a principal and a directory. Carol may always write, and Bob never."""
+        arn = f"arn:aws:s3:::{self.NAME}"
+        statements = [{"Effect": "Allow", "Principal": {"AWS": "carol"}, "Action": ["s3:PutObject*", "s3:DeleteObject"], "Resource": f"{arn}/*"}]
+        for effect, principal, directory in rules:
+            statements.append({"Effect": effect, "Principal": {"AWS": principal}, "Action": "s3:GetObject", "Resource": f"{arn}/{directory}/*"})
+        self.s3(OWNER, "PUT", "?policy", json.dumps({"Statement": statements}).encode())
+
+    def may_create(self, user: str, path: str) -> bool:
+        return user != "bob"
+
+    def upload_headers(self, choice: random.Random) -> dict[str, str]:
+        return choice.choice([{}, {"x-amz-acl": choice.choice(list(CANNED_ACLS))}, {"x-amz-acl": "public-read"}, {"x-amz-grant-read": "id=bob"}])
+
+    def blocks_public_acls(self) -> bool:
+        return b"PublicAcls>true" in self.clients[OWNER].call("GET", f"/{self.NAME}?publicAccessBlock", refusals=[404]).body
+
+    def grantees(self, path: str, headers: Mapping[str, str]) -> set[str]:
+        canned = () if self.blocks_public_acls() else CANNED_ACLS[headers.get("x-amz-acl", "private")]
+        named = headers.get("x-amz-grant-read", OWNER).removeprefix("id=")
+        return {named, *canned, *self.view[f"{posixpath.dirname(path)}/{WITNESS}"].readers}
+
+    def of_write(self, user: str, path: str, content: int, headers: Mapping[str, str] | None) -> Change:
+        admitted = {user, *self.grantees(path, headers or {})}
+        return Change([path], {content}, admitted, sets_permission=True, denies={path: EVERYBODY - admitted})
+
+    def of_restore(self, snapshot: str, roots: Sequence[str], deletes: bool) -> Change:
+        """A public ACL has no effect in a snapshot, but regains it."""
+        has_public_policy = any(ANONYMOUS in self.view[f"{directory}/{WITNESS}"].readers for directory in DIRECTORIES)
+        return Change(roots, contents(self.view, snapshot), set(USERS) if self.blocks_public_acls() and not has_public_policy else EVERYBODY)
+
+    def contradictions(self, view: View) -> Iterator[Violation]:
+        for path, entry in view.items():
+            if is_within(path, SNAPSHOTS) and ANONYMOUS in entry.readers:
+                yield Violation("access: a snapshot is public", path)
+
+    @action(weight=8, covers=["SetBucketProperty", "SetKeyProperties"])
+    def change_permission(self, choice: random.Random, path: str | None = None) -> None:
+        with self.survey.turn():
+            choice.choice([self.set_acl, self.set_policy, self.block_public_access])(choice)
+
+    def set_acl(self, choice: random.Random) -> None:
+        path, headers = self.live_file(choice), self.upload_headers(choice) or {"x-amz-acl": "private"}
+        user, admitted = self.actor(choice, path), {self.view[path].permission.owner, *self.grantees(path, headers)}
+        change = Change([path], ANY_CONTENT, admitted, denies={path: EVERYBODY - admitted}) if self.may_create(user, path) else Change()
+        with self.survey.changing(f"{user} sets {headers} on {path}", change):
+            self.s3(user, "PUT", f"{path}?acl", headers=headers)
+
+    def set_policy(self, choice: random.Random) -> None:
+        options = [("Allow", "*"), *((effect, guest) for effect in ("Allow", "Deny") for guest in GUESTS)]
+        rules = [(*choice.choice(options), choice.choice(DIRECTORIES)) for _ in range(choice.randint(0, 3))]
+        denies: dict[str, Set[str]] = {}
+        for directory in DIRECTORIES:
+            allowed, denied = ({name for effect, name, where in rules if (effect, where) == (it, directory)} for it in ("Allow", "Deny"))
+            for root in [directory, *(f"{SNAPSHOTS}/{name}/{directory}" for name in self.snapshots())]:
+                denies |= {root: denied, f"{root}/{WITNESS}": set() if "*" in allowed else EVERYBODY - allowed}
+        # The guests also gain by the end of a Deny.
+        gainers = EVERYBODY if any(principal == "*" for _, principal, _ in rules) else set(GUESTS)
+        with self.survey.changing(
+            f"the policy becomes {rules}", Change(EVERYWHERE, ANY_CONTENT, gainers, denies=denies, cache_seconds=CACHE_SECONDS)
+        ):
+            self.put_policy(rules)
+
+    def block_public_access(self, choice: random.Random) -> None:
+        blocks = choice.choice([(), BLOCKS, BLOCKS[:1], choice.sample(BLOCKS, 2)])
+        is_closed = {"IgnorePublicAcls", "RestrictPublicBuckets"} <= set(blocks)
+        denies = {root: {ANONYMOUS} for root in EVERYWHERE if is_closed}
+        change = Change(EVERYWHERE, () if is_closed else ANY_CONTENT, denies=denies, cache_seconds=CACHE_SECONDS)
+        body = f"<PublicAccessBlockConfiguration>{''.join(f'<{it}>true</{it}>' for it in blocks)}</PublicAccessBlockConfiguration>"
+        with self.survey.changing(f"Block Public Access becomes {blocks}", change):
+            self.s3(OWNER, "PUT" if blocks else "DELETE", "?publicAccessBlock", body.encode() if blocks else b"")
+
+    @action(covers=["DeleteKey"])
+    def delete(self, choice: random.Random) -> None:
+        with self.survey.turn():
+            path, user = self.live_file(choice), choice.choice(sorted(EVERYBODY))
+            with self.survey.changing(f"{user} deletes {path}", Change([path]) if user in (OWNER, "carol") else Change()):
+                self.s3(user, "DELETE", path)
+
+    @action(covers=["admin policy check"])
+    def explain(self, choice: random.Random) -> None:
+        with self.survey.turn() as view:
+            path, user = self.live_file(choice), choice.choice(GUESTS)
+            with self.survey.changing(f"the policy check of {user} and {path}", Change()), self.run.request("admin policy check"):
+                done = self.site.command("admin", "policy", "check", user, "s3:GetObject", f"{self.NAME}/{path}")
+                if not done.stdout:
+                    raise Failed(done.stderr.decode())
+            if (done.returncode == 0) != (user in view[path].readers):
+                raise Violation("access: an explanation is wrong", f"{path} is read by {sorted(view[path].readers)}; {user}: {done.stdout!r}")

@@ -1,0 +1,53 @@
+"""An operator replaces the keys of a secure cluster (docs/deploy/security.md)."""
+
+import pathlib
+import random
+import time
+
+from tests.simulation.catalog import action
+from tests.simulation.outcomes import Violation
+from tests.simulation.procedure import Procedure
+
+# A running daemon accepts a new cluster key within this time.
+RELOAD_SECONDS = 1
+
+
+class KeyRotation(Procedure):
+    NAME, CHANCE, NEEDS = "key-rotation", 0, ("secure", *Procedure.NEEDS)
+
+    def configure(self) -> None:
+        self.client_keys = self.site.root / "client.keys"
+        self.install(self.client_keys, self.site.key_file.read_text())
+        self.site.configure("client", {"ozonide.security.key.file": self.client_keys})
+
+    def install(self, file: pathlib.Path, keys: str) -> None:
+        (staged := file.with_suffix(".new")).touch(0o600)
+        staged.write_text(keys)
+        staged.replace(file)
+
+    def logs_in(self, keys: pathlib.Path) -> bool:
+        return not self.site.command(f"-Dozonide.security.key.file={keys}", "sh", "volume", "list").returncode
+
+    @action(covers=["keys new", "keys give"])
+    def rotate_cluster_key(self, choice: random.Random) -> None:
+        self.begin()
+        site, lost, new = self.site, self.site.root / "lost.keys", self.site.root / "new.keys"
+        new.unlink(missing_ok=True)
+        self.install(lost, self.on(None, "keys", "give", "admin"))
+        self.on(None, "keys", "new", new)
+        for keys, is_valid in ((new.read_text() + site.key_file.read_text(), True), (new.read_text(), False)):
+            self.install(site.key_file, keys)
+            time.sleep(RELOAD_SECONDS)
+            for name in choice.sample(site.daemons, len(site.daemons)):
+                self.truth.await_clean_status()
+                self.restart(name)
+            if self.logs_in(lost) != is_valid:
+                raise Violation(f"access: a {'valid credential is rejected' if is_valid else 'credential works without its basis'}", lost.name)
+            self.install(self.client_keys, new.read_text())
+            self.run.await_recovery()
+
+    @action(weight=4, covers=["admin scm rotate", "admin om fetch-key", "admin cert clean", "RefetchSecretKey"])
+    def rotate_signing_key(self, choice: random.Random) -> None:
+        """Tokens of the old key and of the new one have to work."""
+        self.on("scm1", f"-Dozonide.login.principal=scm/{self.site.host('scm1')}", "admin", "scm", "rotate", "--force")
+        self.admin(*choice.choice([("om", "fetch-key"), ("cert", "clean")]))

@@ -1,0 +1,66 @@
+"""The ways to protect a cluster (docs/deploy/security.md), and its users. The other features act as the administrator."""
+
+import pathlib
+
+from tests.harness.hosts import CLIENT
+from tests.harness.operated import SECURE
+from tests.simulation.catalog import Feature
+from tests.simulation.clients.s3 import S3
+from tests.simulation.clients.users import printed_key
+from tests.simulation.oracle.access import USERS
+
+SUPERUSER = "hdfs"
+GROUPS = {"hr": ("alice", "carol"), "sales": ("bob", "carol"), "supergroup": (SUPERUSER,)}
+FIRST_ID = 70_000
+
+
+class Secure(Feature):
+    """Key files, TLS, tokens and Ozone's ACLs."""
+
+    NAME, CHANCE, ORDER = "secure", 0, -2
+    SETTINGS = dict(SECURE)
+
+    @classmethod
+    def excludes(cls, other: type[Feature]) -> bool:
+        """The HDFS gateways would need Kerberos, and NBD clients certificates."""
+        return bool({"hdfs", "httpfs", "nbd"} & set(other.GATEWAYS)) or "ozonide.hdfs.embedded" in other.SETTINGS
+
+    def configure(self) -> None:
+        self.site.make_secure()
+
+    def start(self) -> None:
+        self.site.s3_credentials = printed_key(self.run.ozone("s3", "getsecret", "-e"))
+
+
+class AccessControl(Feature):
+    NAME, CHANCE, ORDER, GATEWAYS = "access-control", 0, -1, ("s3g",)
+    SETTINGS = {"ozonide.s3.access.control": "true"}
+
+    def start(self) -> None:
+        if Secure.NAME not in self.run.features:
+            self.site.s3_credentials = printed_key(self.run.ozone("admin", "user", "add", "root", "-e"))
+
+
+class Users(Feature):
+    """Accounts on all machines, each with a primary group of its own, and their access keys."""
+
+    NAME, CHANCE = "users", 0
+
+    def configure(self) -> None:
+        users = [*USERS, SUPERUSER]
+        groups = dict.fromkeys(users, ()) | GROUPS
+        added = {
+            "passwd": [f"{user}:x:{id}:{id}::/:/bin/false\n" for id, user in enumerate(users, FIRST_ID)],
+            "group": [f"{group}:x:{id}:{','.join(groups[group])}\n" for id, group in enumerate(groups, FIRST_ID)],
+        }
+        for name, lines in added.items():
+            system, own = pathlib.Path("/etc", name), self.site.root / name
+            own.write_text("".join([*(line for line in system.read_text().splitlines(keepends=True) if line.startswith("root:")), *lines]))
+            self.site.network.run(CLIENT, "mount", "--bind", own, system)
+
+    def start(self) -> None:
+        checks_secrets = {Secure.NAME, AccessControl.NAME} & self.run.features.keys()
+        keys = {user: printed_key(self.run.ozone("admin", "user", "add", user, "-e")) if checks_secrets else (user, "any") for user in USERS}
+        self.clients = {user: S3(self.run, key) for user, key in keys.items()}
+        if Secure.NAME in self.run.features:
+            self.run.ozone("sh", "volume", "addacl", "-a", ",".join(f"user:{user}:rwlc" for user in USERS), "/s3v")

@@ -1,0 +1,112 @@
+"""Access grows only through an action that declares it, and nobody loses it unasked.
+
+The oracle compares who has read what before and after an action. It follows content to whatever name it gets. Each content has a length
+of its own, so a listing identifies it.
+"""
+
+from collections.abc import Collection, Container, Iterator, Mapping, Set
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from tests.simulation.outcomes import Violation
+
+ANONYMOUS = "anonymous"
+USERS = ("alice", "bob", "carol")
+EVERYBODY = frozenset({*USERS, ANONYMOUS})
+ANY_CONTENT = range(1 << 62)
+SNAPSHOTS, TRASH = ".snapshot", ".Trash"
+
+
+class Permission(NamedTuple):
+    """What a listing shows."""
+
+    owner: str
+    group: str = ""
+    mode: str = ""
+    has_acl: bool = False
+
+
+class Entry(NamedTuple):
+    # `None` for a directory.
+    content: int | None
+    permission: Permission
+    readers: frozenset[str] = frozenset()
+
+
+# By the path in a bucket, including its snapshots and its trash.
+View = dict[str, Entry]
+
+
+def is_within(path: str, *roots: str) -> bool:
+    return any(path == root or path.startswith(f"{root}/") for root in roots)
+
+
+def contents(view: View, *roots: str) -> set[int]:
+    return {entry.content for path, entry in view.items() if entry.content is not None and is_within(path, *roots)}
+
+
+@dataclass(frozen=True)
+class Change:
+    """What the manual lets an action do. That of a user who lacks the permission declares nothing."""
+
+    # Files may come, go, and lose readers only here.
+    paths: Collection[str] = ()
+    # There, these contents may gain these readers.
+    publishes: Container[int] = ()
+    to: Set[str] = EVERYBODY
+    # Otherwise content takes its owner, group and mode along.
+    sets_permission: bool = False
+    # New content, or the same again, which gets exactly the access of the file that it replaces.
+    replaces: Mapping[str, int] = field(default_factory=dict)
+    # If the action succeeds, these users read nothing below these paths.
+    denies: Mapping[str, Set[str]] = field(default_factory=dict)
+    # For how long a gateway may act as before.
+    cache_seconds: float = 0
+
+
+class Access:
+    def __init__(self) -> None:
+        self.view: View = {}
+        # Where each content was when it was last seen.
+        self._copies: dict[int, list[Entry]] = {}
+
+    def accept(self, view: View) -> None:
+        self.view = view
+        for content in {entry.content for entry in view.values() if entry.content is not None}:
+            self._copies[content] = [entry for entry in view.values() if entry.content == content]
+
+    def gains(self, view: View, change: Change) -> Iterator[Violation]:
+        """This also holds in the middle of the action."""
+        for path, entry in view.items():
+            is_published = entry.content is not None and entry.content in change.publishes and is_within(path, *change.paths)
+            former = [it.readers for it in self._origins(path, entry, change)]
+            if gained := entry.readers.difference(change.to if is_published else (), *former):
+                yield Violation("access: it grows unasked", f"{path} is now read by {sorted(gained)}, with {entry.permission}")
+
+    def losses(self, view: View, change: Change) -> Iterator[Violation]:
+        for path, before in self.view.items():
+            # The OM empties the trash by itself.
+            if before.content is None or is_within(path, TRASH, *change.paths):
+                continue
+            if path not in view or view[path].content not in (before.content, change.replaces.get(path)):
+                yield Violation("access: a file is changed without permission", f"{path} was {before}, and is {view.get(path)}")
+            elif lost := before.readers - view[path].readers:
+                yield Violation("access: it is lost unasked", f"{path} is no longer read by {sorted(lost)}")
+        for path, entry in view.items():
+            former = [it.permission for it in self._origins(path, entry, change)]
+            if former and entry.permission not in former and not (change.sets_permission and is_within(path, *change.paths)):
+                yield Violation("access: an owner or a mode changes unasked", f"{path} had {former[0]}, and has {entry.permission}")
+
+    def _origins(self, path: str, entry: Entry, change: Change) -> list[Entry]:
+        """The entries from which this one can have its access."""
+        before = self.view.get(path)
+        if before and not is_within(path, *change.paths) and entry.content in (before.content, change.replaces.get(path, before.content)):
+            return [before]
+        return [] if entry.content is None else self._copies.get(entry.content, [])
+
+
+def ineffective_denials(view: View, change: Change) -> Iterator[Violation]:
+    for root, users in change.denies.items():
+        for path, entry in view.items():
+            if is_within(path, root) and entry.readers & users:
+                yield Violation("access: a denial has no effect", f"{path} is read by {sorted(entry.readers & users)}")
