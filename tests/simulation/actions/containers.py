@@ -1,0 +1,123 @@
+"""Closing, checking and moving containers, and changing pipelines (docs/operate/datanodes.md)."""
+
+import random
+import time
+
+from tests.harness import latency
+from tests.simulation.catalog import action
+from tests.simulation.oracle.closing import GRACE_SECONDS
+from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
+from tests.simulation.outcomes import Inapplicable, Violation
+from tests.simulation.procedure import HEARTBEAT_SECONDS, Procedure
+
+# More than a client has retries.
+ROUNDS = 7
+
+
+class Containers(Procedure):
+    """The load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
+
+    NAME, CHANCE = "containers", 0
+    has_closed_repeatedly = False
+
+    def written(self, *states: str) -> list[int]:
+        return [it["containerID"] for it in self.site.admin.container_rows(with_archive=True) if it["state"] in states and it["numberOfKeys"]]
+
+    def close_share(self, choice: random.Random, share: float) -> None:
+        states = self.site.admin.containers(with_archive=True)
+        if ids := [id for id, state in states.items() if state == "OPEN" and choice.random() < share]:
+            # One may have begun to close meanwhile.
+            self.admin("container", "close", *ids, refusal="state")
+        self.truth.closings.check()
+
+    def choose_closed(self, choice: random.Random) -> int:
+        if not self.written("CLOSED"):
+            self.close_share(choice, 1)
+            time.sleep(GRACE_SECONDS + HEARTBEAT_SECONDS)
+        if not (ids := self.written("CLOSED")):
+            raise Inapplicable
+        return choice.choice(ids)
+
+    def choose_pipeline(self, choice: random.Random) -> str:
+        if not (pipelines := self.site.admin.query("pipeline", "list", "--json", "--state", "OPEN")):
+            raise Inapplicable
+        return choice.choices(pipelines, [len(it["nodes"]) ** 2 for it in pipelines])[0]["id"]["id"]
+
+    @action(weight=6, covers=["admin container close"])
+    def close(self, choice: random.Random) -> None:
+        """The next steps meet the beginning, the middle or the end of the grace period."""
+        self.close_share(choice, choice.choice([0.5, 1, 1]))
+        time.sleep(choice.choice([0, 0, GRACE_SECONDS * choice.uniform(0.5, 1.1)]))
+
+    @action(weight=0.7)
+    def close_repeatedly(self, choice: random.Random) -> None:
+        if self.has_closed_repeatedly:
+            raise Inapplicable
+        self.has_closed_repeatedly = True
+        for _ in range(ROUNDS):
+            self.close_share(choice, 1)
+            time.sleep(GRACE_SECONDS + HEARTBEAT_SECONDS + 10)
+
+    @action(weight=3, covers=["admin pipeline close"])
+    def close_pipelines(self, choice: random.Random) -> None:
+        for _ in range(choice.choice([1, 1, ROUNDS])):
+            with self.run.disturbance("closing pipelines", latency.WRITE_SECONDS, recovery=0):
+                self.admin("pipeline", "close", choice.choice([self.choose_pipeline(choice), "--all"]))
+                time.sleep(choice.uniform(5, 15))
+
+    @action(covers=["admin pipeline deactivate", "admin pipeline activate", "admin pipeline create", "admin container create"])
+    def deactivate_pipeline(self, choice: random.Random) -> None:
+        if len(pipelines := sorted(self.site.admin.pipelines("OPEN"))) < 2:
+            raise Inapplicable
+        self.admin("pipeline", "deactivate", id := choice.choice(pipelines))
+        self.admin("pipeline", "create", "--replication-factor", "THREE", refusal="ipeline")
+        self.admin("container", "create")
+        time.sleep(choice.uniform(0, 20))
+        self.admin("pipeline", "activate", id)
+
+    @action(covers=["admin container reconcile"])
+    def reconcile(self, choice: random.Random) -> None:
+        """SCM rejects an erasure-coded container, and one with an open replica."""
+        self.admin("container", "reconcile", self.choose_closed(choice), refusal="Cannot reconcile")
+
+    @action(covers=["admin container scan"])
+    def scan(self, choice: random.Random) -> None:
+        self.admin("container", "scan", "--wait", self.choose_closed(choice), refusal="CORRUPT" if "damage" in self.run.features else None)
+
+    @action(covers=["admin containerbalancer start", "admin containerbalancer stop"])
+    def balance(self, choice: random.Random) -> None:
+        """It goes on beside the next steps."""
+        self.admin("containerbalancer", "stop")
+        limits = ["--max-datanodes-percentage-to-involve-per-iteration", 100, "--iterations", choice.choice([1, 10])]
+        self.admin("containerbalancer", "start", "--threshold", choice.choice([0.000001, 10]), *limits)
+
+    @action(weight=0.5, covers=["admin replicationmanager stop", "admin replicationmanager start"])
+    def pause_replication(self, choice: random.Random) -> None:
+        with self.run.disturbance("stopped replication manager", 0, recovery=0):
+            self.admin("replicationmanager", "stop")
+            if not any(it["subject"] == "replication manager" for it in self.truth.look()["problems"]):
+                raise Violation("truth: status misses a stopped replication manager", self.truth.problems)
+            time.sleep(choice.uniform(0, 40))
+            self.admin("replicationmanager", "start")
+
+    @action(covers=["admin fsck"])
+    def reclaim(self, choice: random.Random) -> None:
+        """No block is old enough."""
+        self.interrupt(choice, None, "admin", "fsck", "--reclaim")
+        if (report := self.site.fsck("--reclaim"))["summary"]["reclaimedBlocks"] and "clocks" not in self.run.features:
+            raise Violation("bytes: fsck reclaims a young block", report["unreferencedBlocks"])
+        self.check_data("fsck --reclaim")
+
+    def verify(self) -> None:
+        """A replica that lags or is unhealthy shows when its container closes."""
+        self.close_share(random.Random(0), 1)
+        ids = set(self.written("CLOSING", "QUASI_CLOSED"))
+
+        def are_closed() -> bool:
+            self.truth.closings.check()
+            self.truth.close_unwritten_containers()
+            return ids.isdisjoint(self.written("CLOSING", "QUASI_CLOSED"))
+
+        time.sleep(HEARTBEAT_SECONDS)
+        self.until(f"the containers {sorted(ids)} are closed", are_closed, REPAIR_SECONDS_MAX)
+        self.truth.await_clean_status()

@@ -1,0 +1,130 @@
+"""Datanodes and disks that are added, drained or replaced (docs/operate/datanodes.md and disks.md)."""
+
+import random
+import time
+
+from tests.harness import latency
+from tests.harness.operated import remove
+from tests.lockstep.disk import Disk
+from tests.simulation.catalog import action
+from tests.simulation.layouts import Layout
+from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
+from tests.simulation.outcomes import Inapplicable, Violation
+from tests.simulation.procedure import HEARTBEAT_SECONDS, SPARE, Procedure
+
+# Each takes many minutes.
+LONG_PROCEDURES_MAX = 2
+
+
+class Datanodes(Procedure):
+    NAME, CHANCE = "datanodes", 0
+    # A second machine would lose data.
+    EXCLUDES = ("damage",)
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.datanodes >= 3
+
+    def start(self) -> None:
+        self.second_disks: dict[str, Disk] = {}
+        self.long_procedures = 0
+
+    def choose_for_long(self, choice: random.Random) -> str:
+        if self.long_procedures == LONG_PROCEDURES_MAX:
+            raise Inapplicable
+        self.begin()
+        self.long_procedures += 1
+        return choice.choice(self.site.datanodes)
+
+    def await_state(self, name: str, state: str) -> None:
+        self.until(f"{name} is {state}", lambda: self.site.admin.datanodes()[name]["persistedOpState"] == state, REPAIR_SECONDS_MAX)
+
+    def await_replicas(self) -> None:
+        self.until("all keys are replicated", lambda: (it := self.site.fsck())["complete"] and not it["keys"], REPAIR_SECONDS_MAX)
+
+    @action(covers=["datanode"])
+    def add(self, _: random.Random) -> None:
+        if (name := f"dn{SPARE}") not in self.site.datanodes:
+            self.set_up_spare(name)
+            self.site.datanodes.append(name)
+            self.site.up(name)
+            self.await_ready(name)
+
+    @action(weight=2, covers=["admin datanode decommission", "admin datanode recommission"])
+    def decommission(self, choice: random.Random) -> None:
+        name = self.choose_for_long(choice)
+        if len(self.site.datanodes) == 3 and not self.site.command("admin", "datanode", "decommission", self.site.host(name)).returncode:
+            raise Violation("truth: one of three datanodes is decommissioned", name)
+        self.add(choice)
+        self.drain(choice, name, "decommission", "DECOMMISSIONED")
+
+    @action(weight=2, covers=["admin datanode maintenance", "admin datanode recommission"])
+    def maintain(self, choice: random.Random) -> None:
+        name = self.choose_for_long(choice)
+        # Erasure coding needs five in service.
+        if len(self.site.datanodes) == 5:
+            self.add(choice)
+        self.drain(choice, name, "maintenance", "IN_MAINTENANCE")
+
+    def drain(self, choice: random.Random, name: str, command: str, state: str) -> None:
+        """Sometimes SCM restarts meanwhile, or the operator cancels it."""
+        with self.run.disturbance(f"{command} ({name})", latency.WRITE_SECONDS):
+            for _ in range(choice.choice([1, 2])):
+                self.admin("datanode", command, self.site.host(name))
+            if choice.random() < 0.3:
+                time.sleep(2 * HEARTBEAT_SECONDS)
+                self.restart(self.leader("scm"))
+            if choice.random() < 0.25:
+                time.sleep(choice.uniform(0, 200))
+            else:
+                self.await_state(name, state)
+                with self.without(state, name):
+                    self.stop(name)
+                    time.sleep(choice.choice([5, 60]))
+                    if keys := [it for it in self.site.fsck()["keys"] if state == "DECOMMISSIONED" or it["status"] != "UNDER_REPLICATED"]:
+                        raise Violation("truth: a drained datanode is still needed", f"{name} is {state}: {keys[:3]}")
+                    self.site.up(name)
+            self.admin("datanode", "recommission", self.site.host(name))
+            self.await_state(name, "IN_SERVICE")
+
+    @action(weight=3)
+    def replace_disk(self, choice: random.Random) -> None:
+        """The data disk, the metadata disk, or all disks. Keys with replication factor 1 would be lost."""
+        site, name, lost = self.site, self.choose_for_long(choice), choice.choice(["data", "data", "metadata", "all"])
+        self.await_replicas()
+        self.expect_errors([name], ["has been lost and cannot be recreated"])
+        with self.without(f"loss of disks: {lost}", name):
+            (self.stop if lost == "data" else site.crash)(name)
+            volume, *metadata = site.files(name)
+            if any(
+                it["replicationConfig"]["requiredNodes"] == 1 and it["replicationConfig"]["replicationType"] == "RATIS"
+                for it in site.admin.container_rows()
+            ):
+                lost = "none"
+            second = list(self.second_disks[name].point.iterdir()) if name in self.second_disks else []
+            metadata = [path for path in metadata if path.name not in ("db.checkpoints", "db.snapshots")]
+            remove({"none": [], "data": [*volume.iterdir()], "metadata": metadata, "all": [volume, *metadata, *second]}[lost])
+            if lost == "data":
+                (volume / "replacement").touch()
+            site.up(name)
+            self.await_ready(name)
+            if lost == "all":
+                self.until("the old id is DEAD", lambda: site.admin.query("datanode", "list", "--json", "--node-state", "DEAD"), REPAIR_SECONDS_MAX)
+            self.await_replicas()
+        if lost == "all":
+            self.restart(*site.scms)
+
+    @action(covers=[f"admin datanode diskbalancer {it}" for it in ("start", "update", "stop", "report")])
+    def add_disk(self, choice: random.Random) -> None:
+        """The disk balancer may go on beside the next steps."""
+        self.begin()
+        site, name = self.site, choice.choice(self.site.datanodes)
+        if name not in self.second_disks:
+            disk = self.second_disks[name] = Disk(site.root / "data" / f"second-{name}", site.disk_bytes)
+            site.configure(name, {"hdds.datanode.dir": f"{site.directory_settings(name)['hdds.datanode.dir']},{disk.point}"})
+            self.restart(name)
+        if str(self.second_disks[name].point) not in self.admin("datanode", "diskbalancer", "report", site.host(name)):
+            raise Violation("truth: an added disk is not listed", name)
+        self.admin("datanode", "diskbalancer", "start", site.host(name), "--threshold-percentage", 0.0001, "--stop-after-disk-even", "false")
+        time.sleep(choice.choice([0, 70]))
+        self.admin("datanode", "diskbalancer", *choice.choice([["stop"], ["update", "--bandwidth-in-mb", "100"]]), site.host(name))

@@ -1,0 +1,66 @@
+"""Whatever begins to close finishes in the times of docs/reference/timeouts.md, also across failovers and lost requests."""
+
+import collections
+import re
+import time
+from collections.abc import Iterable
+
+from tests.harness.process import Process
+from tests.simulation.clients.admin import query
+from tests.simulation.oracle.latency import OUTAGE
+from tests.simulation.outcomes import Violation
+from tests.simulation.run import Run
+
+# ozone.scm.close.container.wait.duration and ozone.scm.pipeline.destroy.timeout.
+GRACE_SECONDS, DESTROY_SECONDS = 150, 66
+# A new leader waits for 45 s, its service runs within 5, and a heartbeat fetches the command within 30.
+COMMAND_SECONDS = 80
+# SCM repeats a command that a datanode has lost with each run of the replication manager.
+REPEAT_SECONDS = 300
+STAYS_OPEN = "time: a pipeline with a failed member stays open"
+FAILED_MEMBER = re.compile(
+    r"ERROR .*(?:the state machine of the pipeline failed|failed to write chunk|raft group failed).* (?:pipeline|group)=([0-9a-f-]{36})"
+)
+
+
+class Closings:
+    def __init__(self, run: Run) -> None:
+        self.run, self.site = run, run.site
+        # When each was first seen in its state, by the rule that limits that state.
+        self.seen: dict[str, dict[str, float]] = collections.defaultdict(dict)
+        # The datanode that has logged its failure in a pipeline. A restart repairs it.
+        self.failed_members: dict[str, Process] = {}
+        self.log_positions: dict[Process, int] = {}
+
+    def check(self) -> None:
+        self.read_logs()
+        asked = time.monotonic()
+        containers = query(self.site, "admin", "container", "list", "--all", "--state", "CLOSING")
+        pipelines = query(self.site, "admin", "pipeline", "list", "--json", "--type", "RATIS")
+        if containers is None or pipelines is None:
+            return
+        # One that was never written has no replica to close, and SCM gives it up much later.
+        written = [str(it["containerID"]) for it in containers if it["numberOfKeys"] or it["usedBytes"]]
+        states = {it["id"]["id"]: it["pipelineState"] for it in pipelines}
+        failed = [id for id, member in self.failed_members.items() if states.get(id) == "OPEN" and member in self.site.processes.values()]
+        self.limit("time: a container does not close", written, asked, GRACE_SECONDS, REPEAT_SECONDS)
+        self.limit("time: a closed pipeline stays", [id for id in states if states[id] == "CLOSED"], asked, GRACE_SECONDS + DESTROY_SECONDS)
+        self.limit(STAYS_OPEN, failed, asked, 0)
+
+    def limit(self, rule: str, ids: Iterable[str], asked: float, seconds: float, repeat_seconds: float = 0) -> None:
+        """A disturbance delays the last step, but does not restart the wait of `seconds`."""
+        self.seen[rule] = {id: self.seen[rule].get(id, time.monotonic()) for id in ids}
+        for id, since in self.seen[rule].items():
+            met, due = [it for it in self.run.latency.since(since) if it.stall or it.machines], since + seconds
+            for it in met:
+                is_failover = it.stall != OUTAGE and it.daemons and set(it.daemons) <= set(self.site.managers)
+                due = max(due, it.ended if is_failover else it.ended + it.recovery + repeat_seconds)
+            if asked > due + COMMAND_SECONDS:
+                raise Violation(rule, f"{id} for {asked - since:.0f} s, during {', '.join(it.what for it in met) or 'no fault'}")
+
+    def read_logs(self) -> None:
+        for process in [process for name, process in self.site.processes.items() if name in self.site.datanodes]:
+            with process.log.open("rb") as log:
+                log.seek(self.log_positions.get(process, process.log_start))
+                self.failed_members |= dict.fromkeys(FAILED_MEMBER.findall(log.read().decode(errors="replace")), process)
+                self.log_positions[process] = log.tell()

@@ -1,0 +1,51 @@
+"""Whether a report of `ozone admin status` agrees with the faults, and with what clients experience (docs/operate/status.md)."""
+
+import math
+
+from tests.simulation.clients.admin import Json, problems
+from tests.simulation.outcomes import Violation
+
+# Longer than any failover: writes that wait for so long are failing.
+STALL_SECONDS_MAX = 30
+# After an outage, the cluster is well for so long while its clients may still wait to retry.
+RETRY_SECONDS = 17
+# From the recovery until no daemon has a problem, and until no container has one.
+CLEAN_SECONDS_MAX, REPAIR_SECONDS_MAX = 180, 1200
+SUBJECTS = {"om": "Ozone Manager", "scm": "SCM", "dn": "datanode", "s3g": "S3 gateway", "hdfs": "HDFS gateway", "nbd": "NBD gateway"}
+
+
+def defects(report: Json) -> list[str]:
+    """The problems, without the reminder to finalize."""
+    return [it for it in problems(report) if "the upgrade is not finalized" not in it]
+
+
+def check_named(report: Json, kind: str, host: str, during: str) -> None:
+    """For a daemon that has been impaired for long enough. Only a leading SCM knows the datanodes, and only OMs know the gateways."""
+    known = (report["storage"] or {}).get("datanodes", []) if kind == "dn" else report.get("gateways", [])
+    if kind not in ("om", "scm") and not any(it["host"] == host and it.get("kind", "") in SUBJECTS[kind] for it in known):
+        return
+    if not any(SUBJECTS[kind] in text and host in text for it in report["problems"] for text in (it["subject"], it["message"])):
+        raise Violation("truth: status does not name a failed daemon", f"{SUBJECTS[kind]} on {host} during {during}: {problems(report)}")
+
+
+def check_calm(found: list[str], seconds: float, after: str) -> None:
+    """For the problems of a cluster that has been past the recovery time of every disturbance for `seconds`."""
+    for problem in found:
+        limit = 0 if problem.startswith("CRITICAL") else REPAIR_SECONDS_MAX if "container" in problem else CLEAN_SECONDS_MAX
+        if seconds > limit:
+            raise Violation("truth: status has a problem without a fault", f"{problem}, {seconds:.0f} s after the recovery from {after}")
+
+
+class Stalls:
+    """While a client cannot write, the status must be CRITICAL, or an outage must just have ended."""
+
+    def __init__(self) -> None:
+        self.critical = -math.inf
+
+    def check(self, report: Json, asked: float, stalled_since: float, fault_ended: float, during: str) -> None:
+        """`fault_ended` is infinite during a fault."""
+        if report["status"] == "CRITICAL":
+            self.critical = asked
+        elif asked - stalled_since >= STALL_SECONDS_MAX and not 0 <= asked - max(self.critical, fault_ended) < RETRY_SECONDS:
+            details = f"{report['status']} after {asked - stalled_since:.0f} s without an acknowledged write, during {during}: {problems(report)}"
+            raise Violation("truth: status misses an outage", details)
