@@ -143,7 +143,7 @@ class Procedure(Fault):
     def set_up_spare(self, name: str) -> None:
         """Gives a new daemon a machine, and the configuration of the first of its kind."""
         site = self.site
-        if machine_of(name) not in site.drives:
+        if machine_of(name) not in site.network.addresses:
             site.add_machine(machine_of(name))
         write_site(site.root / "conf" / name, read_site(site.root / "conf" / f"{kind(name)}1") | site.directory_settings(name))
 

@@ -14,7 +14,7 @@ def first_miss(fault_seconds: int, critical_seconds: int, stall_seconds: int) ->
     for now in range(stall_seconds):
         report = {"status": "CRITICAL" if now < critical_seconds else "OK", "problems": []}
         try:
-            stalls.check(report, now, 0, fault_seconds if now >= fault_seconds else math.inf, "a fault")
+            stalls.check(report, now, 0, fault_seconds if now >= fault_seconds else -math.inf, "a fault")
         except Violation:
             return now
     return None
@@ -24,7 +24,7 @@ def test_a_stall_needs_a_critical_status_except_while_clients_notice_the_end_of_
     assert first_miss(20, 20, 36) is None
     assert first_miss(5, 25, 41) is None, "the daemons take long to start"
     assert first_miss(60, 0, 60) == 30
-    assert first_miss(60, 35, 60) == 35
+    assert first_miss(60, 35, 60) == 51
     assert first_miss(5, 5, 60) == 30
     assert first_miss(20, 20, 60) == 37
 

@@ -17,7 +17,7 @@ ROUNDS = 7
 class Containers(Procedure):
     """The load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
 
-    NAME, CHANCE = "containers", 0
+    NAME, CHANCE = "containers", 0.3
     has_closed_repeatedly = False
 
     def written(self, *states: str) -> list[int]:

@@ -74,7 +74,7 @@ class Datanodes(Procedure):
             if choice.random() < 0.3:
                 time.sleep(2 * HEARTBEAT_SECONDS)
                 self.restart(self.leader("scm"))
-            if choice.random() < 0.25:
+            if choice.random() > 0.85:
                 time.sleep(choice.uniform(0, 200))
             else:
                 self.await_state(name, state)

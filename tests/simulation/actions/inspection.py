@@ -79,7 +79,7 @@ REFUSALS = re.compile(r"log_inprogress.*(is torn|No such file)|export.*(OPEN|CLO
 
 
 class Inspection(Feature):
-    NAME, CHANCE = "inspection", 0
+    NAME, CHANCE = "inspection", 0.15
 
     def start(self) -> None:
         self.run.ozone("fs", "-mkdir", "-p", KEY.rsplit("/", 1)[0])
@@ -150,7 +150,7 @@ class Inspection(Feature):
 
 
 class Audit(Feature):
-    NAME, CHANCE, NEEDS = "audit", 0, ("inspection",)
+    NAME, CHANCE, NEEDS = "audit", 0.05, ("inspection",)
     SETTINGS = {"ozonide.audit.dir": LOGS}
 
     @action(covers=AUDIT)

@@ -20,7 +20,7 @@ RECONFIGURABLE = {
 
 
 class Restarts(Procedure):
-    NAME, CHANCE = "restarts", 0
+    NAME, CHANCE = "restarts", 0.12
 
     @action(weight=3, covers=["om", "scm", "datanode", "s3g"])
     def roll(self, choice: random.Random) -> None:

@@ -18,11 +18,11 @@ from tests.simulation.site import kind
 
 VOLUME = "/truth"
 # Between two reports: while a write waits, during a disturbance, and otherwise.
-STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 2, 10, 30
+STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 10, 30
 
 
 class Truth(Feature):
-    NAME, CHANCE, NEEDS, ORDER = "truth", 0, ("traffic",), 5
+    NAME, CHANCE, NEEDS, ORDER = "truth", 0.9, ("traffic",), 5
 
     def start(self) -> None:
         self.stalls, self.closings = status.Stalls(), Closings(self.run)
@@ -44,7 +44,7 @@ class Truth(Feature):
 
     def watch(self, _: random.Random) -> None:
         now = time.monotonic()
-        is_stalled = now - self.stalled_since() > status.STALL_SECONDS_MAX - status.RETRY_SECONDS and not self.run.impaired
+        is_stalled = now - self.stalled_since() > status.STALL_SECONDS_MAX - status.RETRY_SECONDS
         if now - self.asked >= (STALLED_SECONDS if is_stalled else DISTURBED_SECONDS if self.run.latency.since(now) else CALM_SECONDS):
             self.look()
 
@@ -60,7 +60,8 @@ class Truth(Feature):
         for name in [name for name, due in self.run.impaired.items() if due <= asked]:
             status.check_named(report, kind(name), self.site.host(name), during)
         if not self.run.steps_have_ended.is_set():
-            self.stalls.check(report, asked, self.stalled_since(), max((it.ended for it in disturbances), default=-math.inf), during)
+            ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
+            self.stalls.check(report, asked, self.stalled_since(), ended, during)
         status.check_calm(self.defects(report), asked - max((it.ended + it.recovery for it in disturbances), default=self.began), during)
         if len(leaders := admin.leaders(report, "om")) > 1:
             self.check_histories(leaders)

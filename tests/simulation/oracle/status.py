@@ -43,9 +43,9 @@ class Stalls:
         self.critical = -math.inf
 
     def check(self, report: Json, asked: float, stalled_since: float, fault_ended: float, during: str) -> None:
-        """`fault_ended` is infinite during a fault."""
+        """An outage can end before its fault does, as when SCM creates another pipeline."""
         if report["status"] == "CRITICAL":
             self.critical = asked
-        elif asked - stalled_since >= STALL_SECONDS_MAX and not 0 <= asked - max(self.critical, fault_ended) < RETRY_SECONDS:
+        elif asked - stalled_since >= STALL_SECONDS_MAX and asked - max(self.critical, fault_ended) >= RETRY_SECONDS:
             details = f"{report['status']} after {asked - stalled_since:.0f} s without an acknowledged write, during {during}: {problems(report)}"
             raise Violation("truth: status misses an outage", details)
