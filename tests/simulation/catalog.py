@@ -50,6 +50,8 @@ class Feature:
     SETTINGS: ClassVar[dict[str, object]] = {}
     # Programs that it finds in `run.programs`: `client`, or `previous` for the last release.
     PROGRAMS: ClassVar[tuple[str, ...]] = ()
+    # The subcommands and OM operations that it uses outside its actions.
+    COVERS: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, run: "Run") -> None:
         self.run, self.site = run, run.site
