@@ -52,7 +52,7 @@ class Disk:
 
 class BlockVolumes(Feature):
     # A secure cluster requires certificates of NBD clients.
-    NAME, CHANCE, GATEWAYS, EXCLUDES = "block-volumes", 0, ("nbd",), ("secure",)
+    NAME, CHANCE, GATEWAYS, EXCLUDES = "block-volumes", 0.25, ("nbd",), ("secure",)
 
     def configure(self) -> None:
         self.site.configure_all({"ozonide.nbd.address": f"0.0.0.0:{PORT}"})

@@ -56,7 +56,7 @@ def replay(entries: list[dict[str, str]], old: dict[str, int], new: dict[str, in
 
 
 class BucketSnapshots(Feature):
-    NAME, CHANCE, NEEDS = "bucket-snapshots", 0, ("objects",)
+    NAME, CHANCE, NEEDS = "bucket-snapshots", 0.2, ("objects",)
 
     def start(self) -> None:
         self.s3, self.numbers = self.run.feature(Objects).s3, itertools.count()

@@ -36,7 +36,7 @@ def require(found: object, expected: object, what: str) -> None:
 
 
 class Buckets(Feature):
-    NAME, CHANCE, GATEWAYS = "buckets", 0, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "buckets", 0.12, ("s3g",)
 
     def start(self) -> None:
         self.s3, self.sizes, self.numbers = ObjectStore(self.run), Sizes(), itertools.count()

@@ -19,7 +19,7 @@ CONVERSION_SECONDS_MAX = 60
 
 
 class ErasureCoding(Objects):
-    NAME, CHANCE, BUCKET_OPTIONS = "erasure-coding", 0, EC
+    NAME, CHANCE, BUCKET_OPTIONS = "erasure-coding", 0.5, EC
 
     @staticmethod
     def fits(layout: Layout) -> bool:

@@ -24,7 +24,7 @@ SUSPENSION_SECONDS = 600
 class ShortDays(Feature):
     """Otherwise a run is over before a rule in days applies."""
 
-    NAME, CHANCE, NEEDS = "short-days", 0, ("lifecycle",)
+    NAME, CHANCE, NEEDS = "short-days", 0.15, ("lifecycle",)
     SETTINGS = {"ozonide.s3.lifecycle.day": "20s"}
 
 
@@ -41,7 +41,7 @@ class Item:
 
 
 class Lifecycle(Feature):
-    NAME, CHANCE, GATEWAYS = "lifecycle", 0, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "lifecycle", 0.15, ("s3g",)
 
     def start(self) -> None:
         self.s3, self.sizes, self.numbers = ObjectStore(self.run), Sizes(), itertools.count()

@@ -27,12 +27,12 @@ NOT_FOUND = "KEY_NOT_FOUND"
 class SmallBlocks(Feature):
     """The objects and files of the other features get several blocks."""
 
-    NAME, CHANCE = "small-blocks", 0
+    NAME, CHANCE = "small-blocks", 0.5
     SETTINGS = {"ozone.scm.block.size": "1MB"}
 
 
 class Objects(Feature):
-    NAME, CHANCE, GATEWAYS = "objects", 0, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "objects", 0.35, ("s3g",)
     BUCKET_OPTIONS: tuple[str, ...] = ()
 
     def start(self) -> None:
@@ -46,7 +46,8 @@ class Objects(Feature):
             self.buckets[bucket] = {name: Key(bucket, name) for name in (*NAMES, *BATCH, COLD)}
             for name, size in ((NAMES[0], 1000), (NAMES[2], 70_000), (COLD, 140_000)):
                 self.write(self.buckets[bucket][name], self.sizes.near(size))
-        self.run.repeat(f"{self.NAME} client", 5, lambda choice: choice.choice([self.put, self.get, self.get_range])(choice))
+        steady = [self.put, self.put_conditionally, self.copy, self.get, self.get_range]
+        self.run.repeat(f"{self.NAME} client", 4, lambda choice: choice.choice(steady)(choice))
 
     def storing(self) -> contextlib.AbstractContextManager[None]:
         """Surrounds the requests that write blocks."""

@@ -22,7 +22,7 @@ BYPASS = {"x-amz-bypass-governance-retention": "true"}
 
 
 class Versioning(Feature):
-    NAME, CHANCE, GATEWAYS = "versions", 0, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "versions", 0.25, ("s3g",)
 
     def start(self) -> None:
         self.s3, self.sizes = ObjectStore(self.run), Sizes()

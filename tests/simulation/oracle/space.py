@@ -10,16 +10,14 @@ import contextlib
 import shutil
 import time
 
-from tests.harness.deployed import machine_of
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
 from tests.simulation.site import Site
 
 MB = 1 << 20
-SECONDS_MAX = 600
-# A restarted SCM deletes nothing for so long.
-SCM_WAIT_SECONDS = 300
+# Ten minutes, and the five after its start in which SCM deletes nothing.
+SECONDS_MAX = 900
 POLL_SECONDS = 15
 # With fewer deleted bytes, a container stays open for a day, and a pack with live blocks stays for a week.
 DELETED_BYTES_MIN = MB
@@ -37,7 +35,7 @@ def running_datanodes(site: Site) -> list[str]:
 def block_bytes(site: Site, name: str, pack_slack: int = 0) -> collections.Counter[int]:
     """Of each replica on a datanode, by its container."""
     held: collections.Counter[int] = collections.Counter()
-    for file in site.drives[machine_of(name)].point.glob("*/hdds/CID-*/**/chunks/*"):
+    for file in site.data(name).glob("*/hdds/CID-*/**/chunks/*"):
         with contextlib.suppress(FileNotFoundError):
             size = file.stat().st_size - pack_slack * (file.suffix == ".pack")
             held[int(file.parts[-3]) if file.parts[-3].isdigit() else 0] += max(0, size)
@@ -79,7 +77,7 @@ def problem(run: Run, written: set[int]) -> Violation | None:
         }
         if sum(left.values()) > run.kept_bytes:
             return Violation("space: deleted data stay on a disk", f"{name} has {left}, of which {run.kept_bytes} may stay")
-        if (used := shutil.disk_usage(site.drives[machine_of(name)].point).used) > run.kept_bytes + OVERHEAD_BYTES_MAX:
+        if (used := shutil.disk_usage(site.data(name)).used) > run.kept_bytes + OVERHEAD_BYTES_MAX:
             return Violation("space: a disk stays full", f"{name} uses {used // MB} MB")
     # A replica that lags or is unhealthy shows when its container closes.
     if unclosed := {id: states[id] for id in sorted(written) if states.get(id) in ("OPEN", "CLOSING", "QUASI_CLOSED")}:
@@ -90,11 +88,10 @@ def problem(run: Run, written: set[int]) -> Violation | None:
 
 
 def check(run: Run) -> None:
-    limit = SECONDS_MAX + SCM_WAIT_SECONDS * bool(run.latency.since(time.monotonic() - SCM_WAIT_SECONDS))
     shorten_expiry(run)
     began, written = time.monotonic(), close_small_containers(run)
     while found := problem(run, written):
-        if time.monotonic() > began + limit:
-            raise Violation(found.rule, f"after {limit} s, {found.details}; fsck: {run.site.fsck()['summary']}")
+        if time.monotonic() > began + SECONDS_MAX:
+            raise Violation(found.rule, f"after {SECONDS_MAX} s, {found.details}; fsck: {run.site.fsck()['summary']}")
         time.sleep(POLL_SECONDS)
     run.log(f"the space has returned after {time.monotonic() - began:.0f} s")
