@@ -162,9 +162,11 @@ impl ContainerStore {
         let volume = container.volume();
         let open = || container.open_file(container.block_path(local_id));
         let now = container.host().now();
-        let opened = volume.persist(|| volume.open_blocks.get(container.id(), local_id, now, open));
+        // The steps count as one write, since a frozen disk still lets a file be opened.
+        let _running = volume.begin_write();
+        let opened = volume.retry(|| volume.open_blocks.get(container.id(), local_id, now, open));
         let file = opened.map_err(fail)?;
-        let before = volume.persist(|| file.len()).map_err(fail)?;
+        let before = volume.retry(|| file.len()).map_err(fail)?;
         let end = info.offset.checked_add(info.len).ok_or_else(|| {
             StoreError::new(
                 Code::InvalidWriteSize,
@@ -181,7 +183,7 @@ impl ContainerStore {
                 ),
             ));
         }
-        volume.persist(|| container.write_file(&file, data, info.offset, when)).map_err(fail)?;
+        volume.retry(|| container.write_file(&file, data, info.offset, when)).map_err(fail)?;
         Ok(end.saturating_sub(before).cast_signed())
     }
 

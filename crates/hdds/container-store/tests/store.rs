@@ -504,3 +504,15 @@ fn open_containers_reserve_no_space_and_count_as_growing_until_they_are_closed()
     let error = store.update_metadata(&container, metadata, false).unwrap_err();
     assert_eq!(error.code, Code::UnsupportedRequest);
 }
+
+#[test]
+fn opening_a_block_file_is_no_progress_of_its_disk() {
+    let node = Node::new();
+    let store = node.start();
+    let container = container(&store);
+    let finished = || container.volume().write_progress()[0].finished;
+    store.write_chunk(&container, &chunk(1, 0, &[7; 100_000])).unwrap();
+    let before = finished();
+    store.write_chunk(&container, &chunk(1, 100_000, b"more")).unwrap();
+    assert_eq!(finished(), before + 1);
+}

@@ -234,15 +234,21 @@ impl Volume {
         *self.file_system.lock() = None;
     }
 
+    /// [Retries](Self::retry) a write, and counts it in [`Self::write_progress`]. `write` must change the disk: a step that the
+    /// kernel's caches serve would pass for progress of a frozen one.
+    pub(crate) fn persist<T>(&self, write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let _running = self.begin_write();
+        self.retry(write)
+    }
+
     /// Runs an idempotent file operation, and retries it while the whole disk fails or the process
     /// is out of file descriptors. If the disk passes its probe, the error is attributed to the
     /// file. Blocks.
     ///
     /// # Errors
     /// The last error of `step`.
-    pub(crate) fn persist<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    pub(crate) fn retry<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let (mut has_failed, mut was_well) = (false, false);
-        let _running = self.tracker.begin();
         loop {
             let error = match step() {
                 Ok(done) => {
