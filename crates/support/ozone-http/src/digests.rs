@@ -116,7 +116,7 @@ impl Comparison {
     }
 
     /// Compares periodically, and logs each difference. Returns the reason when a majority agrees on other rows than this
-    /// member has: it must stop. The rows of [rivals] have no log index in common, so it watches for those too.
+    /// member has: it must stop. It also watches for [rivals], whose rows cannot be compared.
     pub async fn until_diverged(
         mut self,
         own: impl Fn() -> Digests,
@@ -125,12 +125,16 @@ impl Comparison {
         let (client, others) = (self.client.clone(), self.others.clone());
         let suspension = self.suspension.clone();
         let watching = async {
-            rivals::watch(&client, &others, leader, &suspension).await;
+            rivals::watch(&client, &others, &leader, &suspension).await;
             std::future::pending().await
         };
         let comparing = async {
             loop {
                 aligned_timers::tick(INTERVAL).await;
+                // The others are in another group, whose log may have reached the same index.
+                if leader().is_some_and(|leader| leader.is_alone()) {
+                    continue;
+                }
                 if let Some(reason) = self.compare(&own).await {
                     return reason;
                 }

@@ -1,6 +1,7 @@
 //! The pages as a client sees them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -210,6 +211,24 @@ async fn only_a_member_with_other_rows_than_the_majority_has_diverged() {
     // Nobody can tell who is wrong while one is away.
     servers.remove(0).shutdown().await;
     assert_eq!(comparison.compare(|| digests_of(b"wrong")).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuilt_member_compares_no_rows_until_it_has_peers() {
+    for (members, compares) in [(1, false), (2, true)] {
+        let (conf, has_compared) = (Configuration::default(), std::cell::Cell::new(false));
+        let (client, suspension) =
+            (PageClient::read(&conf, None).unwrap(), Suspension::read(&conf).unwrap());
+        let comparison = Comparison::new(client, Vec::new(), OzonideMembers::default(), suspension);
+        let own = || {
+            has_compared.set(true);
+            digests_of(b"rebuilt")
+        };
+        let leader = || Some(crate::rivals::Leader::new("scm", (9_000, members)));
+        let running = comparison.until_diverged(own, leader);
+        assert!(tokio::time::timeout(Duration::from_mins(1), running).await.is_err());
+        assert_eq!(has_compared.get(), compares);
+    }
 }
 
 #[tokio::test]
