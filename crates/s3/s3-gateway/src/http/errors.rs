@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use om_proto::Status;
-use ozone_client::ClientError;
+use ozone_client::{ClientError, OmError};
 use s3s::{S3Error, S3ErrorCode};
 
 /// How long a write waits for a pipeline before it fails with 503 and the cause. It is below the read timeouts of AWS
@@ -40,6 +40,7 @@ pub fn bad_request(code: &'static str, text: impl Into<String>) -> S3Error {
 /// Converts an error of the Ozone client to an S3 error, and logs server-side failures.
 pub fn of(error: ClientError) -> S3Error {
     let code = match &error {
+        ClientError::Om(om) if has_lost_open_key(om) => S3ErrorCode::ServiceUnavailable,
         ClientError::Om(om) => code_of(om.status),
         ClientError::Io(io) if io.kind() == std::io::ErrorKind::OutOfMemory => {
             S3ErrorCode::SlowDown
@@ -60,6 +61,17 @@ pub fn of(error: ClientError) -> S3Error {
         failure.set_status_code(http::StatusCode::FORBIDDEN);
     }
     failure
+}
+
+/// Whether the OM no longer knows a write in progress, as after a restore, so that the client should repeat it. Only the message,
+/// which is that of Java Ozone, tells this from a missing object.
+fn has_lost_open_key(error: &OmError) -> bool {
+    let beginnings = [
+        "Open Key not found",
+        "Failed to commit key, as",
+        "Failed to commit Multipart Upload key, as",
+    ];
+    error.status == Status::KeyNotFound && beginnings.iter().any(|it| error.message.starts_with(it))
 }
 
 fn code_of(status: Status) -> S3ErrorCode {
@@ -101,5 +113,23 @@ fn code_of(status: Status) -> S3ErrorCode {
         | Status::Timeout
         | Status::NotSupportedOperationWhenPrepared => S3ErrorCode::ServiceUnavailable,
         _ => S3ErrorCode::InternalError,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upload_that_the_om_has_forgotten_is_retried_and_a_missing_object_is_not() {
+        let error = |message: &str| of(OmError::new(Status::KeyNotFound, message).into());
+        for message in [
+            "Open Key not found /s3v/b/k/5",
+            "Failed to commit key, as /s3v/b/k/5 entry is not found in the OpenKey table",
+            "Failed to commit Multipart Upload key, as /s3v/b/k/5entry is not found in the openKey table",
+        ] {
+            assert_eq!(*error(message).code(), S3ErrorCode::ServiceUnavailable, "{message}");
+        }
+        assert_eq!(*error("Key:Open Key not found not found").code(), S3ErrorCode::NoSuchKey);
     }
 }
