@@ -121,7 +121,7 @@ impl Service {
                 archive: archive.clone(),
             })),
             archive,
-            service_list: opened.service_list(conf)?,
+            service_list: opened.service_list(conf, membership.clone())?,
             locations,
             conversions_changed: Arc::default(),
             snapshot_signals: Arc::default(),
@@ -196,13 +196,18 @@ impl Opened<'_> {
         })
     }
 
-    fn service_list(&self, conf: &Configuration) -> anyhow::Result<Arc<ServiceList>> {
+    fn service_list(
+        &self,
+        conf: &Configuration,
+        membership: Arc<Membership>,
+    ) -> anyhow::Result<Arc<ServiceList>> {
         let (settings, ports) = (&self.settings, self.http_ports);
         let scms = addresses::scm_nodes(conf)?;
         let scm_addresses = scms.iter().map(|node| node.require(ScmPort::Client));
         Ok(Arc::new(ServiceList {
             settings: settings.clone(),
             raft: self.raft.clone(),
+            membership,
             scm_addresses: scm_addresses.collect::<Result<_, _>>()?,
             rpc_port: OnceLock::new(),
             http_port: ports.plain_address().map_or(settings.http.port, |open| open.port()),

@@ -12,6 +12,7 @@ use om_proto::{
 };
 
 use crate::ha::Member;
+use crate::ha::change::Membership;
 use crate::raft_handle::RaftHandle;
 use crate::security::Secured;
 use crate::settings::Settings;
@@ -24,6 +25,7 @@ const OM_VERSION: i32 = 12;
 pub(crate) struct ServiceList {
     pub settings: Arc<Settings>,
     pub raft: Arc<RaftHandle>,
+    pub membership: Arc<Membership>,
     pub scm_addresses: Vec<HostPort>,
     /// The bound RPC port, which is set once the RPC server listens.
     pub rpc_port: OnceLock<u16>,
@@ -75,7 +77,7 @@ impl ServiceList {
                 }),
             }
         };
-        let members = &self.settings.members;
+        let members = self.membership.members();
         let (own, others): (Vec<_>, Vec<_>) =
             members.iter().partition(|member| member.node == self.settings.node);
         let scms = self.scm_addresses.iter().map(|address| ServiceInfo {

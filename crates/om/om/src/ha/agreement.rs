@@ -1,6 +1,7 @@
 //! Detects divergence between the OMs' databases, and checks that all members can apply a request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use om_core::layout::Versioning;
 use om_core::request_type::{self, Members};
@@ -16,8 +17,11 @@ use crate::archive::Archive;
 use crate::settings::Settings;
 use crate::tables::Tables;
 
+/// How often the comparison looks for members that have joined or left.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(10);
+
 fn others(membership: &Membership) -> Vec<Other> {
-    let members = membership.settings.members.iter();
+    let members = membership.members().into_iter();
     let others = members.filter(|member| member.node != membership.settings.node);
     others
         .map(|member| Other {
@@ -105,16 +109,27 @@ pub(crate) async fn watch(
     archive: Arc<Archive>,
     stop: CancellationToken,
 ) {
-    let others = others(&membership);
-    if others.is_empty() {
-        return;
-    }
     let own = || tables.current.get().digests();
     // A group is never suspended: Raft and SCM remove former members, and the other leader may be a trial restore.
     let leader = || membership.raft.as_leader().filter(Leader::is_alone);
-    let (pages, ours) = (membership.pages.clone(), membership.ours.clone());
-    let compared = Comparison::new(pages, others, ours, membership.raft.suspension.clone())
-        .until_diverged(own, leader);
+    let compared = async {
+        loop {
+            let (members, others) = (membership.members(), others(&membership));
+            let has_others = !others.is_empty();
+            let (pages, ours) = (membership.pages.clone(), membership.ours.clone());
+            let comparison =
+                Comparison::new(pages, others, ours, membership.raft.suspension.clone());
+            let changed = async {
+                while membership.members() == members {
+                    aligned_timers::tick(MEMBERS_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                reason = comparison.until_diverged(own, leader), if has_others => return reason,
+                () = changed => {}
+            }
+        }
+    };
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     let noted = diverged::note(&membership.settings.directory, "om", &reason);
     tracing::error!(

@@ -22,7 +22,7 @@ use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
 use super::feature_level::review;
-use super::{Member, members};
+use super::{Member, member, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
@@ -66,29 +66,38 @@ impl Membership {
         peers.into_iter().partition(|peer| peer.startup_role() != RaftPeerRole::Listener)
     }
 
-    /// The voters and their RPC addresses, unless there is only one. That of a later member is in the reloaded configuration.
+    /// The members of the service by now. The settings have only those of this OM's start.
+    pub(crate) fn members(&self) -> Vec<Member> {
+        let group = self.raft.peer_ids();
+        member::current(&self.settings.members, &group, || {
+            let mut reloaded = self.reloaded.lock();
+            reloaded.take_if(|(at, _)| at.elapsed() > RELOAD_INTERVAL);
+            reloaded.get_or_insert_with(|| (Instant::now(), self.reload_members())).1.clone()
+        })
+    }
+
+    /// The voters and their RPC addresses, unless there is only one.
     pub(crate) fn voters(&self) -> Vec<gateways::Member> {
         let voters = Some(self.group_members().0).filter(|voters| voters.len() > 1);
+        let members = self.members();
         let found = voters.into_iter().flatten().filter_map(|peer| {
-            let of = |members: &[Member]| {
-                let member = members.iter().find(|member| peer.id == member.node.as_bytes())?;
-                Some(gateways::Member::new(member.node.clone(), member.rpc.to_string()))
-            };
-            of(&self.settings.members).or_else(|| {
-                let mut reloaded = self.reloaded.lock();
-                reloaded.take_if(|(at, _)| at.elapsed() > RELOAD_INTERVAL);
-                of(&reloaded.get_or_insert_with(|| (Instant::now(), self.reload_members())).1)
-            })
+            let member = members.iter().find(|member| peer.id == member.node.as_bytes())?;
+            Some(gateways::Member::new(member.node.clone(), member.rpc.to_string()))
         });
         found.collect()
     }
 
     fn reload_members(&self) -> Vec<Member> {
         let conf = self.conf.reloaded().map_err(anyhow::Error::from);
-        conf.and_then(|conf| members(&conf, &self.settings.service)).unwrap_or_else(|error| {
-            tracing::warn!("failed to read the address of a new Ozone Manager: {error:#}");
-            Vec::new()
+        conf.and_then(|conf| self.listed_in(&conf)).unwrap_or_else(|error| {
+            tracing::warn!("failed to reload the list of Ozone Managers: {error:#}");
+            self.settings.members.clone()
         })
+    }
+
+    fn listed_in(&self, conf: &Configuration) -> anyhow::Result<Vec<Member>> {
+        let own = self.settings.members.iter().find(|member| member.node == self.settings.node);
+        listed(conf, &self.settings.service, own.context("the service does not list this node")?)
     }
 
     /// Waits until the feature level is known and no other change is running.
@@ -192,14 +201,10 @@ impl Membership {
     pub(crate) fn configuration(&self) -> OmConfigurationResponse {
         let reloaded = self.conf.reloaded().map_err(anyhow::Error::from).and_then(|conf| {
             let service = &self.settings.service;
-            let own = self.settings.members.iter().find(|member| member.node == self.settings.node);
-            let own = own.context("the service does not list this node")?;
-            let mut new: Vec<_> = listed(&conf, service, own)?.iter().map(active).collect();
-            for node in conf.list(&format!("ozone.om.decommissioned.nodes.{service}"))? {
-                let known = self.settings.members.iter().find(|member| member.node == node);
-                let gone = Some(NodeState::Decommissioned.into());
-                new.extend(known.map(|member| OmNodeInfo { node_state: gone, ..active(member) }));
-            }
+            let mut new: Vec<_> = self.listed_in(&conf)?.iter().map(active).collect();
+            let gone = member::decommissioned(&conf, service, &self.settings.members)?;
+            let node_state = Some(NodeState::Decommissioned.into());
+            new.extend(gone.iter().map(|member| OmNodeInfo { node_state, ..active(member) }));
             Ok(new)
         });
         let (nodes_in_new_conf, error_msg) = match reloaded {
@@ -209,7 +214,7 @@ impl Membership {
         OmConfigurationResponse {
             success: error_msg.is_none(),
             error_msg,
-            nodes_in_memory: self.settings.members.iter().map(active).collect(),
+            nodes_in_memory: self.members().iter().map(active).collect(),
             nodes_in_new_conf,
         }
     }

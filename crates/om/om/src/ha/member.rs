@@ -54,30 +54,70 @@ impl Member {
 /// The list is empty, or an address is missing or malformed.
 pub(crate) fn members(conf: &Configuration, service: &str) -> anyhow::Result<Vec<Member>> {
     let gone = conf.list(&format!("ozone.om.decommissioned.nodes.{service}"))?;
-    let listeners = conf.list(&format!("ozone.om.listener.nodes.{service}"))?;
     let key = format!("ozone.om.nodes.{service}");
     let mut members = Vec::new();
     for node in conf.list(&key)?.into_iter().filter(|node| !gone.contains(node)) {
-        let key = suffixed("ozone.om.address", service, &node);
-        let text = conf.get(&key)?.with_context(|| format!("{key} is not set"))?;
-        let rpc = HostPort::parse(&text, addresses::OM_PORT)
-            .with_context(|| conf.malformed(&key, &text, "host:port").to_string())?;
-        members.push(Member {
-            http: pages(conf, ("ozone.om.http-address", HTTP_PORT), service, &node, &rpc)?,
-            https: pages(conf, ("ozone.om.https-address", HTTP_PORT + 1), service, &node, &rpc)?,
-            ratis_port: conf.integer(
-                &suffixed("ozone.om.ratis.port", service, &node),
-                conf.integer("ozone.om.ratis.port", RATIS_PORT)?,
-            )?,
-            is_listener: listeners.contains(&node),
-            rpc,
-            node,
-        });
+        members.push(read(conf, service, node)?);
     }
     if members.is_empty() {
         bail!("{key} names no node; list the node ids of the service there");
     }
     Ok(members)
+}
+
+/// The decommissioned members whose address is in the configuration, or among those that were `known` before.
+///
+/// # Errors
+/// The list is malformed.
+pub(super) fn decommissioned(
+    conf: &Configuration,
+    service: &str,
+    known: &[Member],
+) -> anyhow::Result<Vec<Member>> {
+    let nodes = conf.list(&format!("ozone.om.decommissioned.nodes.{service}"))?;
+    let found = nodes.into_iter().filter_map(|node| {
+        let known = known.iter().find(|member| member.node == node).cloned();
+        known.or_else(|| read(conf, service, node).ok())
+    });
+    Ok(found.collect())
+}
+
+/// Adds to the `initial` members those that have joined the Raft `group`, and removes those that have left both it and the
+/// configuration. `reload` reads the configuration, which is needed only if the group has changed.
+pub(super) fn current(
+    initial: &[Member],
+    group: &[String],
+    reload: impl FnOnce() -> Vec<Member>,
+) -> Vec<Member> {
+    let is_in_group = |member: &Member| group.contains(&member.node);
+    if initial.len() == group.len() && initial.iter().all(is_in_group) {
+        return initial.to_vec();
+    }
+    let configured = reload();
+    let is_among =
+        |members: &[Member], member: &Member| members.iter().any(|it| it.node == member.node);
+    let stayed = initial.iter().filter(|it| is_in_group(it) || is_among(&configured, it));
+    let joined = configured.iter().filter(|it| is_in_group(it) && !is_among(initial, it));
+    stayed.chain(joined).cloned().collect()
+}
+
+fn read(conf: &Configuration, service: &str, node: String) -> anyhow::Result<Member> {
+    let listeners = conf.list(&format!("ozone.om.listener.nodes.{service}"))?;
+    let key = suffixed("ozone.om.address", service, &node);
+    let text = conf.get(&key)?.with_context(|| format!("{key} is not set"))?;
+    let rpc = HostPort::parse(&text, addresses::OM_PORT)
+        .with_context(|| conf.malformed(&key, &text, "host:port").to_string())?;
+    Ok(Member {
+        http: pages(conf, ("ozone.om.http-address", HTTP_PORT), service, &node, &rpc)?,
+        https: pages(conf, ("ozone.om.https-address", HTTP_PORT + 1), service, &node, &rpc)?,
+        ratis_port: conf.integer(
+            &suffixed("ozone.om.ratis.port", service, &node),
+            conf.integer("ozone.om.ratis.port", RATIS_PORT)?,
+        )?,
+        is_listener: listeners.contains(&node),
+        rpc,
+        node,
+    })
 }
 
 /// Reads a member's HTTP or HTTPS address. A missing or wildcard host defaults to the RPC host
@@ -104,6 +144,35 @@ fn pages(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn service_of(nodes: &str) -> Configuration {
+        let mut conf = Configuration::default();
+        conf.set("ozone.om.nodes.s", nodes);
+        for node in nodes.split(',') {
+            conf.set(format!("ozone.om.address.s.{node}"), node);
+        }
+        conf
+    }
+
+    fn nodes(members: Vec<Member>) -> Vec<String> {
+        members.into_iter().map(|member| member.node).collect()
+    }
+
+    #[test]
+    fn a_member_that_joined_after_the_start_can_be_decommissioned() {
+        let initial = members(&service_of("a,b"), "s").unwrap();
+        let mut conf = service_of("a,c");
+        conf.set("ozone.om.decommissioned.nodes.s", "b,c,unknown");
+        assert_eq!(nodes(decommissioned(&conf, "s", &initial).unwrap()), ["b", "c"]);
+    }
+
+    #[test]
+    fn the_members_follow_the_group_and_a_configured_one_stays_while_it_is_replaced() {
+        let initial = members(&service_of("a,replaced,removed"), "s").unwrap();
+        let reload = || members(&service_of("a,replaced,joined,planned"), "s").unwrap();
+        let group = ["a", "joined"].map(str::to_owned);
+        assert_eq!(nodes(current(&initial, &group, reload)), ["a", "replaced", "joined"]);
+    }
 
     #[test]
     fn a_member_has_ports_of_its_own_or_the_usual_ones() {
