@@ -17,8 +17,8 @@ from tests.simulation.actions.truth import Truth
 from tests.simulation.clients.admin import Json, leaders, problems, status
 from tests.simulation.fault import Fault
 from tests.simulation.oracle import ending
-from tests.simulation.oracle.latency import OUTAGE, RECOVERY_SECONDS
-from tests.simulation.oracle.status import defects
+from tests.simulation.oracle.latency import OUTAGE
+from tests.simulation.oracle.status import RETRY_SECONDS, defects
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.site import COMMAND_SECONDS_MAX, kind
 
@@ -128,7 +128,7 @@ class Procedure(Fault):
     def without(self, what: str, *names: str) -> Iterator[None]:
         """The block ends these daemons and starts them. Once they are ready, the next can go without adding up to an outage."""
         stall, machines = self.stall_without(list(names)), {machine_of(name) for name in names}
-        with self.run.disturbance(f"{what} ({' '.join(names)})", stall, machines, RECOVERY_SECONDS if stall == OUTAGE else 0) as disturbance:
+        with self.run.disturbance(f"{what} ({' '.join(names)})", stall, machines, RETRY_SECONDS if stall == OUTAGE else 0) as disturbance:
             disturbance.daemons = names
             yield
             self.await_ready(*names)

@@ -113,7 +113,7 @@ class Inspection(Feature):
             json.loads(done.stdout)
         return done.stdout
 
-    @action(weight=3, covers=ONLINE)
+    @action(weight=3, covers=[*ONLINE, "ListContainerKeys"])
     def ask(self, choice: random.Random) -> None:
         web = self.site.http_address(choice.choice(self.site.managers))
         self.inspect(choice, None, dict(choice.sample(list(ONLINE.items()), 3)), web=web)

@@ -27,13 +27,14 @@ class Restarts(Procedure):
         site = self.site
         names = choice.choice([site.oms, site.scms, site.datanodes, site.daemons])
         for name in choice.sample(names, len(names)):
+            self.run.await_recovery()
             self.truth.await_clean_status()
             with self.without("restart", name):
                 self.stop(name)
                 self.hold([name], choice.choice([0, 0, 6]))
                 site.up(name)
 
-    @action(weight=3, covers=["admin om transfer", "admin scm transfer"])
+    @action(weight=3, covers=["admin om transfer", "admin scm transfer", "TransferLeadership"])
     def transfer(self, choice: random.Random) -> None:
         if not self.site.layout.is_ha:
             raise Inapplicable
@@ -55,7 +56,9 @@ class Restarts(Procedure):
                 self.on(name, "repair", "om", "fso-tree", database)
             self.site.up(name)
 
-    @action(covers=["repair om compact", "repair om quota start", "repair om quota status", "QuotaRepair"])
+    @action(
+        covers=["repair om compact", "repair om quota start", "repair om quota status", "StartQuotaRepair", "GetQuotaRepairStatus", "QuotaRepair"]
+    )
     def repair_online(self, choice: random.Random) -> None:
         member = ["--service-id", SERVICE, "--node-id", choice.choice(self.site.oms)] if self.site.layout.is_ha else []
         self.on(None, "repair", "om", "compact", "--cf", choice.choice(TABLES["om"]), *member)

@@ -37,7 +37,7 @@ class Backup:
 
 
 class Restores(Procedure):
-    NAME, CHANCE, ORDER = "restores", 0, 8
+    NAME, CHANCE, ORDER = "restores", 0.2, 8
 
     def configure(self) -> None:
         if self.site.key_file.exists():
@@ -282,7 +282,7 @@ class Restores(Procedure):
 class Rewinds(Procedure):
     """Restores to a point in time."""
 
-    NAME, CHANCE, NEEDS, ORDER = "rewinds", 0, ("restores",), 9
+    NAME, CHANCE, NEEDS, ORDER = "rewinds", 0.1, ("restores",), 9
     SETTINGS = {WINDOW: "24h"}
 
     @staticmethod

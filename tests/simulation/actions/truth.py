@@ -23,6 +23,7 @@ STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 10, 30
 
 class Truth(Feature):
     NAME, CHANCE, NEEDS, ORDER = "truth", 0.9, ("traffic",), 5
+    COVERS = ("admin status", "admin archive test", "ServiceList")
 
     def start(self) -> None:
         self.stalls, self.closings = status.Stalls(), Closings(self.run)

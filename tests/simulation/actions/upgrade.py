@@ -29,7 +29,7 @@ class Finalization(Procedure):
 class Upgrade(Finalization):
     """The cluster begins on the last release. The operator's commands and the clients are those of the new one."""
 
-    NAME, CHANCE, PROGRAMS = "upgrade", 0, ("previous",)
+    NAME, CHANCE, PROGRAMS = "upgrade", 0.12, ("previous",)
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
@@ -52,6 +52,7 @@ class Upgrade(Finalization):
         """Restarts each with the other release."""
         site = self.site
         for name in names:
+            self.run.await_recovery()
             self.truth.await_clean_status()
             heading = "Upgrade" if name in site.programs else "Roll back"
             with self.without(heading.lower(), name):
@@ -85,7 +86,9 @@ class Upgrade(Finalization):
         names = self.in_order(are_old=False)[::-1]
         self.switch(choice, names[: choice.choice([1, 4, len(names)])])
 
-    @action(covers=["admin om finalizeupgrade", "admin om finalizationstatus", "admin scm finalizeupgrade"])
+    @action(
+        covers=["admin om finalizeupgrade", "admin om finalizationstatus", "admin scm finalizeupgrade", "FinalizeUpgrade", "FinalizeUpgradeProgress"]
+    )
     def finalize(self, choice: random.Random) -> None:
         self.switch(choice, self.in_order(are_old=True))
         if self.site.layout.is_ha and not self.is_finalized:
@@ -105,7 +108,7 @@ class Upgrade(Finalization):
 class Levels(Finalization):
     """A lowered level stays, through faults too, until the next finalization."""
 
-    NAME, CHANCE = "levels", 0
+    NAME, CHANCE = "levels", 0.1
     lowered_to: int | None = None
 
     @classmethod
