@@ -100,7 +100,7 @@ class Damage(Fault):
         """Whoever repairs a disk after a long failure restarts its daemons."""
         names, disk, seconds = self.victims(choice), self.site.drives[self.machine], duration(choice)
         errors = choice.choice([(0, 0, errno.EIO), (0, errno.EIO, 0), (errno.EIO,) * 3, (0, errno.EROFS, errno.EROFS)])
-        self.expect_errors(names, IO_ERRORS)
+        self.expect_errors(names, [*IO_ERRORS, "every volume of hdds.datanode.dir has failed"])
         with self.hitting(f"errors {errors} of reads, writes and syncs", names, self.stall_without(names) + HEARTBEAT_SECONDS):
             with self.aimed_at(choice.choice(names), choice):
                 disk.fail(*errors)
