@@ -20,6 +20,7 @@ from tests.simulation.oracle.survey import Probe, Survey
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
 
 DIRECTORIES = ("a", "b")
+EVERYWHERE = (*DIRECTORIES, SNAPSHOTS)
 PATHS = ("a/x", "a/y", "b/x", "b/y")
 # Above this, a key is opened and committed in separate requests.
 SMALL_BYTES_MAX = 64 << 10
@@ -263,7 +264,7 @@ class Sharing(Feature, abc.ABC):
             with self.survey.changing(f"snapshot {verb} {name}", Change([f"{SNAPSHOTS}/{name}"])):
                 command(self.run, None, "sh", "snapshot", verb, self.root, name)
 
-    @action(weight=3, covers=["sh snapshot restore", "PlanRestore", "Restore"])
+    @action(weight=3, covers=["sh snapshot restore", "PlanSnapshotRestore", "RestoreSnapshot"])
     def restore(self, choice: random.Random) -> None:
         with self.survey.turn():
             if not self.snapshots():
@@ -277,6 +278,16 @@ class Sharing(Feature, abc.ABC):
             words = [name, *scope, *["--delete"] * deletes]
             with self.survey.changing(f"{user or 'the administrator'} restores {' '.join(words)}", change):
                 self.stepwise(user, "sh", "snapshot", "restore", self.root, *words, interruption=choice.choice([None, None, None, 1, 2]))
+
+    def check_policy(self, choice: random.Random) -> None:
+        with self.survey.turn() as view:
+            path, user = self.live_file(choice), choice.choice([it for it in self.readers if it in USERS])
+            with self.survey.changing(f"the policy check of {user} and {path}", Change()), self.run.request("admin policy check"):
+                done = self.site.command("admin", "policy", "check", user, "s3:GetObject", f"{self.NAME}/{path}")
+                if not done.stdout:
+                    raise Failed(done.stderr.decode())
+            if (done.returncode == 0) != (user in view[path].readers):
+                raise Violation("access: an explanation is wrong", f"{path} is read by {sorted(view[path].readers)}; {user}: {done.stdout!r}")
 
 
 def is_admitted(read: Callable[[], object]) -> bool | None:

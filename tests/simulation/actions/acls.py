@@ -1,16 +1,18 @@
 """Users of a secure cluster share a bucket through Ozone's ACLs (docs/deploy/security.md)."""
 
+import contextlib
 import random
 import re
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
 
 from tests.simulation.actions.secure import GROUPS, Users
 from tests.simulation.catalog import action
 from tests.simulation.clients.s3 import S3
 from tests.simulation.clients.users import command
-from tests.simulation.oracle.access import ANY_CONTENT, SNAPSHOTS, USERS, Change, contents
-from tests.simulation.outcomes import Violation
-from tests.simulation.sharing import BUCKET_LAYOUTS, DIRECTORIES, PATHS, Sharing, pick
+from tests.simulation.oracle.access import ANY_CONTENT, SNAPSHOTS, USERS, Change, contents, is_within
+from tests.simulation.outcomes import Inapplicable, Violation
+from tests.simulation.sharing import BUCKET_LAYOUTS, EVERYWHERE, PATHS, Sharing, pick
 
 GRANTEES = {f"user:{user}": {user} for user in USERS} | {"group:hr": set(GROUPS["hr"]), "world:": set(USERS)}
 KINDS, VERBS = ("volume", "bucket", "prefix", "key"), ("addacl", "removeacl", "setacl")
@@ -20,7 +22,7 @@ MEMBERS = {user: f"user:{user}:rwlc" for user in USERS}
 
 
 class Acls(Sharing):
-    NAME, CHANCE, VOLUME = "acls", 0, "guarded"
+    NAME, CHANCE, VOLUME = "acls", 0.12, "guarded"
     NEEDS, GATEWAYS = ("secure", "users"), ("s3g",)
     # There, the writer of an object reads it through S3 whatever its Ozone ACL is.
     EXCLUDES = ("access-control",)
@@ -28,7 +30,7 @@ class Acls(Sharing):
 
     def create_bucket(self, choice: random.Random) -> None:
         self.clients = self.run.feature(Users).clients | {self.superuser: S3(self.run)}
-        layout = choice.choice(BUCKET_LAYOUTS)
+        layout = self.layout = choice.choice(BUCKET_LAYOUTS)
         self.commands = {name: probe for name, probe in self.reading_commands().items() if name == "sh" or layout != "OBJECT_STORE"}
         self.run.ozone("sh", "volume", "create", self.VOLUME)
         self.run.ozone("sh", "bucket", "create", self.root, "--layout", layout)
@@ -57,7 +59,7 @@ class Acls(Sharing):
 
     def change_parent(self, choice: random.Random, kind: str, verb: str) -> None:
         """Its ACL also guards the snapshots."""
-        user, roots = choice.choice(USERS), [*DIRECTORIES, SNAPSHOTS]
+        user, roots = choice.choice(USERS), EVERYWHERE
         address = self.address(kind, choice.choice(PATHS))
         default = [f"user:{HEIR}:r[DEFAULT]"] * choice.randint(0, 1)
         acl = ",".join([*(MEMBERS.values() if verb == "setacl" else [MEMBERS[user]]), *default])
@@ -77,6 +79,54 @@ class Acls(Sharing):
     def edit(self, user: str, kind: str, verb: str, acl: str, address: str, change: Change) -> None:
         with self.survey.changing(f"{user} runs {verb} {acl} on {address}", change):
             command(self.run, user, "sh", kind, verb, "-a", acl, address)
+
+    @contextlib.contextmanager
+    def interlude(self, begin: Sequence[str], change: Change, end: Sequence[str]) -> Iterator[None]:
+        """Between the two commands the ACLs do not decide alone. Afterwards they give the same access as before."""
+        # A restore of the OM could return to the time in between.
+        if {"restores", "rewinds"} & self.run.features.keys():
+            raise Inapplicable
+        with self.survey.turn():
+            denies = self.outsiders(*EVERYWHERE)
+            try:
+                with self.survey.changing(" ".join(begin), change):
+                    command(self.run, None, *begin)
+                yield
+            finally:
+                while self.run.attempt(lambda: self.end_interlude(end, denies)) != "succeeded":
+                    time.sleep(5)
+
+    def end_interlude(self, words: Sequence[str], denies: Mapping[str, set[str]]) -> None:
+        with self.survey.turn(), self.survey.changing(" ".join(words), Change(EVERYWHERE, ANY_CONTENT, sets_permission=True, denies=denies)):
+            command(self.run, None, *words)
+
+    @action(covers=["sh volume update", "sh bucket update"])
+    def lend(self, choice: random.Random) -> None:
+        kind, user = choice.choice(KINDS[:2]), choice.choice(USERS)
+        update = ["sh", kind, "update", self.address(kind, ""), "--user"]
+        with self.interlude([*update, user], Change(EVERYWHERE, ANY_CONTENT, {user}), [*update, self.superuser]):
+            pass
+
+    @action(weight=3, covers=["sh bucket permissions enable", "sh bucket permissions disable"])
+    def try_modes(self, choice: random.Random) -> None:
+        """The modes stay stored, and must not open the snapshots that are taken until the next time."""
+        if self.layout != "FILE_SYSTEM_OPTIMIZED":
+            raise Inapplicable
+        switch = ["sh", "bucket", "permissions"]
+        with self.survey.turn():
+            path, mode = self.live_file(choice), choice.choice(["644", "644", "600"])
+            # Where modes are enforced, only some interfaces need the volume's ACL.
+            self.edit(self.superuser, "volume", "addacl", ",".join(MEMBERS.values()), self.VOLUME, Change(EVERYWHERE, ANY_CONTENT))
+            with (
+                self.interlude(
+                    [*switch, "enable", self.root], Change(EVERYWHERE, ANY_CONTENT, denies=self.outsiders(SNAPSHOTS)), [*switch, "disable", self.root]
+                ),
+                self.survey.changing(f"chmod {mode} {path}", Change([path], ANY_CONTENT, sets_permission=True)),
+            ):
+                command(self.run, None, "fs", "-chmod", mode, f"{self.root}/{path}")
+
+    def outsiders(self, *roots: str) -> dict[str, set[str]]:
+        return {path: set(USERS) - entry.readers for path, entry in self.view.items() if is_within(path, *roots)}
 
     @action(weight=3, covers=["sh key put"])
     def write(self, choice: random.Random) -> None:
@@ -99,8 +149,9 @@ class Acls(Sharing):
                 arguments = [f"{self.root}/{source}"] if verb == "delete" else [self.root, source, target]
                 command(self.run, user, "-Dfs.trash.interval=0", "sh", "key", verb, *arguments)
 
-    @action(covers=[*(f"sh {kind} getacl" for kind in KINDS), "GetAcl"])
+    @action(covers=[*(f"sh {kind} getacl" for kind in KINDS), "GetAcl", "CheckAccess"])
     def explain(self, choice: random.Random) -> None:
+        self.check_policy(choice)
         with self.survey.turn() as view:
             path, user, kind = self.live_file(choice), choice.choice(USERS), choice.choice(KINDS)
             with self.survey.changing(f"the explanation of {path}", Change()):

@@ -12,6 +12,7 @@ import urllib.parse
 from dataclasses import dataclass
 
 from tests.simulation.catalog import Feature, action
+from tests.simulation.clients import provider
 from tests.simulation.clients.file_system import Refused
 from tests.simulation.clients.s3 import S3, Response
 from tests.simulation.clients.users import Anonymous, Session, command, presign, printed_key
@@ -25,7 +26,26 @@ USERS = ("dana", "erin")
 # A limited credential reads only the first.
 OBJECTS = (f"/{BUCKET}/summary", f"/{BUCKET}/details")
 CACHE_SECONDS, SESSION_SECONDS = 10, 3600
-TRUST = {"Statement": {"Effect": "Allow", "Principal": {"AWS": USERS}, "Action": "sts:AssumeRole"}}
+TRUSTED = [
+    {"Principal": {"AWS": USERS}, "Action": "sts:AssumeRole"},
+    {
+        "Principal": {"Federated": f"arn:aws:iam:::oidc-provider/{provider.HOST}"},
+        "Action": "sts:AssumeRoleWithWebIdentity",
+        "Condition": {"StringEquals": {f"{provider.HOST}:sub": provider.SUBJECT}},
+    },
+]
+TRUST = {"Statement": [{"Effect": "Allow", **it} for it in TRUSTED]}
+# A command prints the text while the fact is not absent.
+LISTINGS = [
+    ("user list", "erin", "the user erin"),
+    ("access-key list -u erin", "erin", "the user erin"),
+    ("group list", "erin", "the permission of erin"),
+    ("policy list dana", "reads", "the permission of dana"),
+    ("policy show dana reads", BUCKET, "the permission of dana"),
+    ("role list", ROLE, "the role"),
+    (f"role show {ROLE}", "sts:AssumeRole", "the role"),
+    ("provider list", provider.HOST, "the provider"),
+]
 REFUSALS = {"Conflict": r"(?i)not.found|not exist|already|has no |no such"}
 
 
@@ -98,7 +118,7 @@ class Issuing(Feature):
 
 
 class Credentials(Issuing):
-    NAME, CHANCE, NEEDS = "credentials", 0, ("access-control",)
+    NAME, CHANCE, NEEDS = "credentials", 0.15, ("access-control",)
 
     def start(self) -> None:
         self.open_ledger(CACHE_SECONDS)
@@ -113,6 +133,7 @@ class Credentials(Issuing):
         self.ozone("admin", "policy", "set", "--group", GROUP, "reads", "-", input=reading(f"/{BUCKET}/*"))
         for user in USERS:
             self.add_user(user)
+        self.add_provider()
         self.add_role()
 
     def delete_all(self) -> None:
@@ -140,6 +161,11 @@ class Credentials(Issuing):
         with self.ledger.setting({"the role": self.ledger.new()}):
             self.ozone("admin", "role", "add", ROLE, "--trust", "-", input=json.dumps(TRUST))
         self.set_permission(ROLE, PRESENT)
+
+    def add_provider(self) -> None:
+        (keys := self.site.root / "jwks.json").write_text(provider.key_set())
+        with self.ledger.setting({"the provider": self.ledger.new()}):
+            self.ozone("admin", "provider", "set", provider.ISSUER, "--audience", provider.AUDIENCE, "--jwks", keys)
 
     def set_permission(self, principal: str, value: int) -> None:
         holder = ["--role", ROLE] if principal == ROLE else [principal]
@@ -178,7 +204,7 @@ class Credentials(Issuing):
                 key = printed_key(self.ozone(*words, user, "-e"))
             self.add_signer(Signer(f"a renewed key of {user}", S3(self.run, key), user, conditions | self.ledger.unchanged(f"the user {user}")))
 
-    @action(weight=2, covers=["admin policy set", "admin policy remove", "admin group add", "admin group remove"])
+    @action(weight=2, covers=["admin policy set", "admin policy remove", "admin group add", "admin group remove", "SetUserPolicy"])
     def change_permission(self, choice: random.Random) -> None:
         with self.lock:
             principal = choice.choice([self.existing_user(choice), ROLE])
@@ -236,19 +262,37 @@ class Credentials(Issuing):
         fields = {"RoleArn": f"arn:aws:iam:::role/{ROLE if has_role else 'any'}", "RoleSessionName": "job"} if has_role or is_limited else {}
         fields |= {"Policy": reading(OBJECTS[0])} if is_limited else {}
         response = form(parent.client, "AssumeRole" if fields else "GetSessionToken", DurationSeconds=SESSION_SECONDS, **fields)
-        if response.status != 200:
-            raise Inapplicable
-        id, secret, token = (re.findall(f"<{it}>(.*?)<", response.body.decode())[0] for it in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
         role = self.ledger.unchanged("the role", response.began - CACHE_SECONDS) if has_role else {}
         session = Signer(
             name=f"a session of {'the role by ' * has_role}{parent.name}",
-            client=Session(self.run, (id, secret), token),
+            client=self.session_of(response),
             principal=ROLE if has_role else parent.principal,
             conditions={**role, **parent.conditions},
             is_limited=is_limited or parent.is_limited,
             expires=min(parent.expires, response.began + SESSION_SECONDS),
         )
         self.add_signer(session)
+
+    @action(weight=2)
+    def log_in(self, choice: random.Random) -> None:
+        fields = {"RoleArn": f"arn:aws:iam:::role/{ROLE}", "RoleSessionName": "job", "WebIdentityToken": provider.token()}
+        response = form(Anonymous(self.run), "AssumeRoleWithWebIdentity", **fields)
+        role, issuer = (self.ledger.unchanged(fact, response.began - CACHE_SECONDS) for fact in ("the role", "the provider"))
+        self.add_signer(Signer("a web identity", self.session_of(response), ROLE, role | issuer, expires=response.began + SESSION_SECONDS))
+
+    def session_of(self, response: Response) -> Session:
+        if response.status != 200:
+            raise Inapplicable
+        id, secret, token = (re.findall(f"<{it}>(.*?)<", response.body.decode())[0] for it in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
+        return Session(self.run, (id, secret), token)
+
+    @action(covers=["admin provider set", "admin provider remove"])
+    def replace_provider(self, choice: random.Random) -> None:
+        with self.lock:
+            with contextlib.suppress(Inapplicable), self.ledger.setting({"the provider": ABSENT}):
+                self.ozone("admin", "provider", "remove", provider.ISSUER)
+            time.sleep(choice.choice([0, CACHE_SECONDS + 2]))
+            self.add_provider()
 
     @action(weight=2)
     def share_link(self, choice: random.Random) -> None:
@@ -264,19 +308,10 @@ class Credentials(Issuing):
         if form(signer.client, "CreateAccessKey").status == 200:
             raise Violation("access: it grows unasked", f"{signer.name} has created an access key")
 
-    @action(covers=[f"admin {it}" for it in ("user list", "group list", "policy list", "policy show", "role list", "role show", "access-key list")])
+    @action(covers=[*(" ".join(["admin", *words.split()[:2]]) for words, _, _ in LISTINGS), "ListS3Users"])
     def review(self, choice: random.Random) -> None:
         """A listing has what exists, and nothing that was removed."""
-        listings = [
-            ("user list", "dana", "the user dana"),
-            ("access-key list -u erin", "erin", "the user erin"),
-            ("group list", "erin", "the permission of erin"),
-            ("policy list dana", "reads", "the permission of dana"),
-            ("policy show dana reads", BUCKET, "the permission of dana"),
-            ("role list", ROLE, "the role"),
-            (f"role show {ROLE}", "sts:AssumeRole", "the role"),
-        ]
-        words, text, fact = choice.choice(listings)
+        words, text, fact = choice.choice(LISTINGS)
         began, printed = time.monotonic(), b""
         with contextlib.suppress(Refused):
             printed = command(self.run, None, "admin", *words.split(), refusals=REFUSALS)

@@ -9,20 +9,19 @@ from tests.simulation.actions.secure import Users
 from tests.simulation.catalog import action
 from tests.simulation.clients.users import Anonymous
 from tests.simulation.oracle.access import ANONYMOUS, ANY_CONTENT, EVERYBODY, SNAPSHOTS, USERS, Change, View, contents, is_within
-from tests.simulation.outcomes import Failed, Violation
-from tests.simulation.sharing import BUCKET_LAYOUTS, DIRECTORIES, PATHS, Sharing
+from tests.simulation.outcomes import Violation
+from tests.simulation.sharing import BUCKET_LAYOUTS, DIRECTORIES, EVERYWHERE, PATHS, Sharing
 
 OWNER, GUESTS = "alice", ("bob", "carol")
 CANNED_ACLS: dict[str, Set[str]] = {"private": set(), "public-read": EVERYBODY, "authenticated-read": set(USERS)}
 BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
-EVERYWHERE = (*DIRECTORIES, SNAPSHOTS)
 CACHE_SECONDS = 1
 # A private object in each directory, which never changes. Its readers are those whom the policy admits.
 WITNESS = "witness"
 
 
 class Grants(Sharing):
-    NAME, CHANCE, VOLUME = "grants", 0, "s3v"
+    NAME, CHANCE, VOLUME = "grants", 0.18, "s3v"
     NEEDS = ("access-control", "users")
     readers, superuser = (*GUESTS, ANONYMOUS), OWNER
 
@@ -116,11 +115,4 @@ class Grants(Sharing):
 
     @action(covers=["admin policy check"])
     def explain(self, choice: random.Random) -> None:
-        with self.survey.turn() as view:
-            path, user = self.live_file(choice), choice.choice(GUESTS)
-            with self.survey.changing(f"the policy check of {user} and {path}", Change()), self.run.request("admin policy check"):
-                done = self.site.command("admin", "policy", "check", user, "s3:GetObject", f"{self.NAME}/{path}")
-                if not done.stdout:
-                    raise Failed(done.stderr.decode())
-            if (done.returncode == 0) != (user in view[path].readers):
-                raise Violation("access: an explanation is wrong", f"{path} is read by {sorted(view[path].readers)}; {user}: {done.stdout!r}")
+        self.check_policy(choice)

@@ -1,7 +1,10 @@
 """An operator replaces the keys of a secure cluster (docs/deploy/security.md)."""
 
+import contextlib
+import http.client
 import pathlib
 import random
+import re
 import time
 
 from tests.simulation.catalog import action
@@ -51,3 +54,18 @@ class KeyRotation(Procedure):
         """Tokens of the old key and of the new one have to work."""
         self.on("scm1", f"-Dozonide.login.principal=scm/{self.site.host('scm1')}", "admin", "scm", "rotate", "--force")
         self.admin(*choice.choice([("om", "fetch-key"), ("cert", "clean")]))
+
+    @action(covers=["admin cert list", "admin cert info"])
+    def review_certificates(self, choice: random.Random) -> None:
+        serials = re.findall(r"^(\d+) ", listed := self.admin("cert", "list"), re.MULTILINE)
+        if not serials or "Subject" not in self.admin("cert", "info", choice.choice(serials)):
+            raise Violation("truth: a certificate is not shown", listed)
+
+    @action(covers=["keys header"])
+    def read_metrics(self, choice: random.Random) -> None:
+        daemon, (name, value) = choice.choice(self.site.managers), self.on(None, "keys", "header").strip().split(": ", 1)
+        for headers, expected in (({}, 401), ({name: value}, 200)):
+            with contextlib.closing(http.client.HTTPConnection(self.site.http_address(daemon), timeout=60)) as connection:
+                connection.request("GET", "/jmx", headers=headers)
+                if (status := connection.getresponse().status) != expected:
+                    raise Violation("access: a web port ignores the header", f"{daemon} responds with {status} instead of {expected}")

@@ -33,10 +33,11 @@ def allows(permission: Permission, user: str, bit: int) -> bool | None:
 
 
 class Modes(Sharing):
-    NAME, CHANCE, VOLUME = "modes", 0, "team"
+    NAME, CHANCE, VOLUME = "modes", 0.25, "team"
     NEEDS, GATEWAYS = ("users",), ("s3g", "httpfs")
     # There, modes admit an S3 user only in a secure cluster.
     EXCLUDES = ("access-control",)
+    COVERS = ("httpfs",)
     superuser = SUPERUSER
 
     def create_bucket(self, choice: random.Random) -> None:

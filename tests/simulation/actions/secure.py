@@ -17,8 +17,9 @@ FIRST_ID = 70_000
 class Secure(Feature):
     """Key files, TLS, tokens and Ozone's ACLs."""
 
-    NAME, CHANCE, ORDER = "secure", 0, -2
+    NAME, CHANCE, ORDER = "secure", 0.15, -2
     SETTINGS = dict(SECURE)
+    COVERS = ("s3 getsecret",)
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
@@ -33,8 +34,9 @@ class Secure(Feature):
 
 
 class AccessControl(Feature):
-    NAME, CHANCE, ORDER, GATEWAYS = "access-control", 0, -1, ("s3g",)
+    NAME, CHANCE, ORDER, GATEWAYS = "access-control", 0.05, -1, ("s3g",)
     SETTINGS = {"ozonide.s3.access.control": "true"}
+    COVERS = ("SignForS3",)
 
     def start(self) -> None:
         if Secure.NAME not in self.run.features:

@@ -14,7 +14,7 @@ from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.sharing import is_admitted, pick
 
 OWNER, RENEWER, STRANGER, KEY = "frank", "yarn", "ivan", "/jobs/input/part"
-REJECTED = {"AccessControl": r"(?i)invalid.?token|TOKEN_ERROR|token.*(expired|found)|PERMISSION_DENIED"}
+REJECTED = {"AccessControl": r"(?i)invalid.?token|TOKEN_ERROR|token.*(expired|found|not known)|PERMISSION_DENIED"}
 TOKENS_MAX = 5
 TENANT, MEMBERS = "finance", ("gina", "hugo")
 
@@ -75,7 +75,7 @@ class Tokens(Issuing):
 
 
 class Tenants(Issuing):
-    NAME, CHANCE, NEEDS, GATEWAYS = "tenants", 0, ("secure",), ("s3g",)
+    NAME, CHANCE, NEEDS, GATEWAYS = "tenants", 0.04, ("secure",), ("s3g",)
     SETTINGS = {"ozone.om.multitenancy.enabled": "true"}
 
     def start(self) -> None:
@@ -117,3 +117,20 @@ class Tenants(Issuing):
             verb = choice.choice(list(effects))
             with self.ledger.setting(effects[verb]):
                 self.ozone("tenant", "user", verb, id)
+
+    @action(covers=["tenant user list", "tenant user info", "TenantListUser", "TenantGetUserInfo"])
+    def review(self, choice: random.Random) -> None:
+        user, began = choice.choice(MEMBERS), time.monotonic()
+        id, printed = f"{TENANT}${user}", self.run.ozone("tenant", "user", *choice.choice([("list", TENANT), ("info", user)])).decode()
+        if (id in printed) not in map(bool, self.ledger.possible(id, began)):
+            raise Violation("access: a listing is wrong", f"{id}: {printed}")
+
+    @action(covers=["tenant list", "tenant delete", "ListTenant", "DeleteTenant"])
+    def try_out(self, choice: random.Random) -> None:
+        tenant = f"trial{self.ledger.new():04}"
+        for verb, value in (("create", PRESENT), ("delete", ABSENT)):
+            with self.ledger.setting({tenant: value}):
+                self.run.ozone("tenant", verb, tenant)
+            began, printed = time.monotonic(), self.run.ozone("tenant", "list").decode()
+            if (tenant in printed) not in map(bool, self.ledger.possible(tenant, began)):
+                raise Violation("access: a listing is wrong", f"{tenant}: {printed}")
