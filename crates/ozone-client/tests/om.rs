@@ -537,6 +537,35 @@ async fn a_writer_gives_up_after_the_configured_number_of_blocks() {
 }
 
 #[tokio::test]
+async fn a_writer_that_has_lost_data_acknowledges_nothing_more() {
+    for call in ["write", "hsync", "finish_blocks"] {
+        let (bad, good) = (FakeCluster::start(1).await, FakeCluster::start(1).await);
+        bad.raft_group.fail_at(1, Failure::GroupGone);
+        let (om, server) = om_with_blocks(vec![wire(&bad), wire(&good)]).await;
+        let mut conf = small_chunks(&[&server]);
+        conf.set("ozone.client.max.retries", "0");
+        let client = OzoneClient::new(&conf, &OmAddress::Configured).unwrap();
+        for cluster in [&bad, &good] {
+            client.datanodes().install_raft_group(cluster.pipeline.id, cluster.raft_group.clone());
+        }
+        let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
+        writer.write(Bytes::from_static(b"lost")).await.unwrap();
+        let first = match call {
+            "write" => writer.write(vec![7; 2 * BLOCK_BYTES as usize].into()).await,
+            "hsync" => writer.hsync().await,
+            _ => writer.finish_blocks().await,
+        };
+        assert!(matches!(first, Err(ClientError::Block(_))), "{call}: {first:?}");
+
+        let more = Bytes::from_static(b"more");
+        for later in [writer.hsync().await, writer.write(more).await, writer.close().await] {
+            assert!(later.unwrap_err().to_string().ends_with("an earlier write failed"), "{call}");
+        }
+        assert!(om.calls.lock().iter().all(|it| it.1.commit_key_request.is_none()), "{call}");
+    }
+}
+
+#[tokio::test]
 async fn an_unknown_host_is_reported_at_once() {
     let (_, server) = om(|_, _| Ok(volume_answer("vol1"))).await;
     let mut conf = configuration(&[&server]);

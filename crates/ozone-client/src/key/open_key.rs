@@ -31,7 +31,7 @@ use super::location;
 use super::retries::Retries;
 use super::small::Session;
 use super::sync_watch::SyncWatch;
-use super::writer::{SHORT_CHUNK_BYTES, put_replication};
+use super::writer::{SHORT_CHUNK_BYTES, earlier_write_failed, put_replication};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
@@ -73,6 +73,8 @@ pub(super) struct OpenKey {
     abort: Option<Box<AbortOnDrop>>,
     /// The id by which the file is found after a rename.
     inode: Option<u64>,
+    /// A call that sends data has failed or was cancelled, so the blocks may lack bytes that were written.
+    is_incomplete: bool,
 }
 
 /// The encryption that is applied to data before it is stored.
@@ -222,6 +224,7 @@ impl OzoneClient {
             watch: None,
             blocks_before_append: None,
             inode: None,
+            is_incomplete: false,
         })
     }
 }
@@ -234,7 +237,20 @@ impl OpenKey {
             Secret::Gdpr(encryptor) => encryptor.update(&data),
             Secret::Bucket(cipher) => cipher.apply(data),
         };
-        self.append(data).await
+        self.begin_sending()?;
+        self.append(data).await.map(|()| self.end_sending())
+    }
+
+    /// Fails unless every earlier call has reached [`Self::end_sending`].
+    fn begin_sending(&mut self) -> Result<(), ClientError> {
+        match std::mem::replace(&mut self.is_incomplete, true) {
+            true => Err(earlier_write_failed(&self.args)),
+            false => Ok(()),
+        }
+    }
+
+    fn end_sending(&mut self) {
+        self.is_incomplete = false;
     }
 
     /// Makes `close` sync all blocks before the commit. Used when a rewrite replaces durable data.
@@ -294,7 +310,7 @@ impl OpenKey {
     pub fn discard_appended(&mut self) -> bool {
         let Some(count) = self.blocks_before_append else { return false };
         self.done.truncate(count);
-        (self.current, self.buffer) = (None, Chunk::default());
+        (self.current, self.buffer, self.is_incomplete) = (None, Chunk::default(), false);
         true
     }
 
@@ -374,6 +390,7 @@ impl OpenKey {
 
     #[compile_once]
     pub async fn flush(&mut self) -> Result<(), ClientError> {
+        self.begin_sending()?;
         while let Some(block) = &mut self.current
             && let Err(error) = block.flush().await
         {
@@ -382,12 +399,14 @@ impl OpenKey {
             self.recover(error, VecDeque::new()).await?;
             self.append(gathered).await?;
         }
+        self.end_sending();
         Ok(())
     }
 
     pub async fn flush_gathered(&mut self) -> Result<(), ClientError> {
+        self.begin_sending()?;
         if self.is_striped() {
-            return self.finish_block().await;
+            return self.finish_block().await.map(|()| self.end_sending());
         }
         if self.buffer.len() >= SHORT_CHUNK_BYTES {
             let gathered = std::mem::take(&mut self.buffer);
@@ -398,16 +417,18 @@ impl OpenKey {
             self.send(chunk, false).await?;
             self.append(rest).await?;
         }
+        self.end_sending();
         self.flush().await
     }
 
     async fn send_rest(&mut self) -> Result<(), ClientError> {
+        self.begin_sending()?;
         let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
             self.next_chunk_bytes().await?;
             self.send(rest, true).await?;
         }
-        self.finish_block().await
+        self.finish_block().await.map(|()| self.end_sending())
     }
 
     /// Makes all written data durable. The OM is updated only if there is a new block, because
@@ -420,11 +441,13 @@ impl OpenKey {
             let text = "hsync is not supported for multipart uploads, for erasure-coded keys and in GDPR buckets";
             return Err(ClientError::Invalid(text.to_owned()));
         }
+        self.begin_sending()?;
         let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
             self.send(rest, false).await?;
         }
         let current = self.sync_block().await?;
+        self.end_sending();
         let count = self.done.len() + usize::from(current.is_some());
         let epoch_changes = self.client.om.epoch_changes();
         let is_in_doubt = self.epoch_changes != epoch_changes

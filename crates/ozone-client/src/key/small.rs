@@ -187,10 +187,7 @@ impl SmallKey {
     /// Falls back to a regular open key, and writes the buffered data and `more` to it.
     pub async fn open(&mut self, more: Bytes) -> Result<OpenKey, ClientError> {
         if std::mem::replace(&mut self.is_incomplete, true) {
-            let name = &self.args.key_name;
-            return Err(ClientError::Invalid(format!(
-                "Failed to write key {name}: an earlier write failed"
-            )));
+            return Err(super::writer::earlier_write_failed(&self.args));
         }
         let (args, create) = (self.args.clone(), std::mem::take(&mut self.create));
         let mut key =

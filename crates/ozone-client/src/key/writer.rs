@@ -68,7 +68,7 @@ impl Condition {
     }
 }
 
-/// Writes one key.
+/// Writes one key. Once a call has failed to store data, or was cancelled while it did, all writes, hsyncs and the close fail.
 pub struct KeyWriter(State);
 
 enum State {
@@ -271,6 +271,10 @@ pub(super) fn put_replication(args: &mut KeyArgs, replication: ReplicationConfig
     args.r#type = Some(fields.kind);
     args.factor = fields.factor;
     args.ec_replication_config = fields.ec;
+}
+
+pub(super) fn earlier_write_failed(args: &KeyArgs) -> ClientError {
+    ClientError::Invalid(format!("Failed to write key {}: an earlier write failed", args.key_name))
 }
 
 impl From<SmallKey> for KeyWriter {
