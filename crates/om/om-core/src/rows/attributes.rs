@@ -34,6 +34,17 @@ pub(crate) fn has_any(metadata: &[KeyValue]) -> bool {
     metadata.iter().any(|pair| property::is_reserved(&pair.key))
 }
 
+/// Whether a file would lose its id with its lease.
+pub(crate) fn has_only_lease(metadata: &[KeyValue]) -> bool {
+    let names = metadata.iter().map(|pair| pair.key.as_str());
+    names.filter(|name| property::is_reserved(name)).eq([property::LEASE])
+}
+
+/// Adds an attribute that means nothing else.
+pub(crate) fn keep_id(metadata: &mut Vec<KeyValue>) {
+    set(metadata, &format!("{}keepsId", property::PREFIX), Some(String::new()));
+}
+
 /// False if an encoded row has no attribute whose name begins with `name`.
 pub(crate) fn may_have(row: &[u8], name: &str) -> bool {
     memchr::memchr_iter(property::PREFIX.as_bytes()[0], row)

@@ -39,6 +39,13 @@ impl Write for CommitKeyRequest {
                 lease_recovery::correct_commit(visible, &rows.open, &mut self.key_args);
             }
         }
+        // An HDFS client knows a renamed file only by its id, also when it retries the close.
+        if self.hsync()
+            && let Ok(rows) = Rows::read(self, ns, &bucket, At::UNLOGGED)
+            && rows.synced().is_some_and(|file| attributes::has_only_lease(&file.metadata))
+        {
+            attributes::keep_id(&mut self.key_args.metadata);
+        }
         // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;
         // Older members would apply a commit that loses data. Apply reports all other errors.

@@ -107,6 +107,24 @@ fn a_create_without_overwrite_starts_no_recovery_of_an_ozone_clients_file() {
 }
 
 #[test]
+fn a_file_without_a_mode_keeps_the_id_under_which_it_was_appended_to() {
+    let mut om = Om::with_hsync(TREE);
+    let open = om.ok(create_key("log", 0)).create_key_response.unwrap();
+    om.ok(commit("log", open.id(), 0, Vec::new()));
+    assert_eq!(om.entry("log").id, 0);
+    let opened = om.ok(change("log", Action::Append(new_lease())));
+    let (writer, id) = (opened.create_file_response.unwrap().id(), om.entry("log").id);
+    let mut hsync = commit("log", writer, 0, Vec::new());
+    hsync.commit_key_request.as_mut().unwrap().hsync = Some(true);
+    om.ok(hsync);
+    om.ok(rename_inode("log", "moved"));
+    om.ok(commit("moved", writer, 0, Vec::new()));
+    om.derive();
+    assert!(!om.entry("moved").is_open);
+    assert_eq!(om.ask(USER, "", Question::Locate(id)).location.unwrap().path, "moved");
+}
+
+#[test]
 fn a_lease_counts_from_its_holders_renewal_or_from_a_failover() {
     let mut om = Om::with_hsync(TREE);
     om.ok(create_leased("log"));
