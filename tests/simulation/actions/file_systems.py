@@ -1,0 +1,78 @@
+"""The interfaces through which the features of files reach the cluster. A plan with one of the gateways uses it for all of them."""
+
+import random
+
+from tests.harness.deployed import machine_of
+from tests.simulation.catalog import Feature
+from tests.simulation.clients.file_system import Refused
+from tests.simulation.clients.hdfs import Hdfs
+from tests.simulation.clients.ofs import Ofs
+from tests.simulation.clients.s3 import S3
+from tests.simulation.clients.webhdfs import WebHdfs
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
+from tests.simulation.site import kind
+
+VOLUME = "/s3v"
+HSYNC: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}
+# Hadoop's client waits a minute for a silent OM, and another for each attempt at the datanode on the same machine.
+EMBEDDED_SECONDS_MAX = 300
+SECOND_GATEWAY = "hdfs8"
+
+
+class FileSystems(Feature):
+    NAME, CHANCE, PROGRAMS = "ofs", 0, ("client",)
+
+    def start(self) -> None:
+        self.ofs = Ofs(self.run)
+        self.is_embedded = Embedded.NAME in self.run.features
+        seconds = EMBEDDED_SECONDS_MAX if self.is_embedded else UNDISTURBED_SECONDS_MAX
+        hdfs = [Hdfs(self.run, self.name_nodes, seconds)] if self.name_nodes() else []
+        self.has_hsync = HSYNC.items() <= self.site.settings.items()
+        self.streaming: list[Ofs | Hdfs] = [self.ofs, *(hdfs if self.has_hsync else [])]
+        self.gateways: list[Hdfs | WebHdfs] = [*hdfs, *([WebHdfs(self.run)] if self.hosts("httpfs") else [])]
+        self.clients: list[Ofs | Hdfs | WebHdfs] = [self.ofs, *self.gateways]
+        self.readers = [it.read for it in self.clients] + ([self.read_object] if self.hosts("s3g") else [])
+
+    def hosts(self, daemon: str) -> list[str]:
+        return [self.site.host(name) for name in self.site.daemons if kind(name) == daemon]
+
+    def name_nodes(self) -> list[str]:
+        return self.hosts("hdfs") + (self.hosts("om") if self.is_embedded else [])
+
+    def uri(self, path: str) -> str:
+        return f"ofs://{self.site.ha_settings()['ozone.om.service.ids'] if self.site.layout.is_ha else self.hosts('om')[0]}{path}"
+
+    def read_object(self, path: str) -> bytes:
+        response = S3(self.run).call("GET", path.removeprefix(VOLUME), refusals=[404])
+        if response.status == 404:
+            raise Refused("NotFound")
+        return response.body
+
+    def empty_bucket(self, bucket: str) -> bool:
+        """Deletes its snapshots and entries. Returns whether it exists, since a restore may have lost it."""
+        if bucket.removeprefix(f"{VOLUME}/") not in self.ofs.listing(VOLUME):
+            return False
+        for name in self.ofs.listing(f"{bucket}/.snapshot"):
+            self.ofs.delete_snapshot(bucket, name)
+        for name in self.ofs.listing(bucket):
+            self.ofs.delete(f"{bucket}/{name}", recursive=True)
+        return True
+
+
+class HttpFs(Feature):
+    NAME, CHANCE, NEEDS, GATEWAYS = "webhdfs", 0.12, ("files",), ("httpfs",)
+
+
+class HdfsGateways(Feature):
+    NAME, CHANCE, NEEDS, GATEWAYS = "hdfs", 0.3, ("logs",), ("hdfs",)
+    COVERS = ("hdfs",)
+
+    def configure(self) -> None:
+        if random.Random(f"{self.run.plan.schedule} {self.NAME}").random() < 0.7:
+            self.site.gateways.append(SECOND_GATEWAY)
+            self.site.add_machine(machine_of(SECOND_GATEWAY))
+            self.site.write_configuration()
+
+
+class Embedded(Feature):
+    NAME, CHANCE, NEEDS, SETTINGS = "embedded", 0, ("logs",), {"ozonide.hdfs.embedded": "true"}
