@@ -52,6 +52,10 @@ impl Protocol for Who {
 struct Tokens;
 
 impl TokenPasswords for Tokens {
+    fn check_ready(&self, identifier: &[u8]) -> Result<(), (&'static str, String)> {
+        if identifier == b"early" { Err(("a.NotReady", "try again".to_owned())) } else { Ok(()) }
+    }
+
     fn find(&self, identifier: &[u8]) -> Result<TokenOwner, InvalidToken> {
         if identifier != b"t" {
             return Err(InvalidToken("token (t) can't be found in cache".to_owned()));
@@ -140,6 +144,15 @@ async fn a_ticket_says_who_calls_with_every_protection() {
             assert!(answer.unwrap() == long, "{protection}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_token_that_the_server_cannot_judge_yet_is_not_called_invalid() {
+    let server = serve("authentication").await;
+    let token = Token { identifier: b"early".into(), ..Token::default() };
+    let security = security("authentication").with_token(token);
+    let client = RpcClient::new(settings(Some(security)), "root");
+    assert_eq!(rejected(who(&client, server.address()).await), "NotReady: try again");
 }
 
 #[tokio::test]

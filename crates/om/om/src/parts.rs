@@ -170,9 +170,10 @@ impl Opened<'_> {
 
     fn access_control(&self, conf: &Configuration) -> anyhow::Result<Arc<AccessControl>> {
         let secure = |security: Arc<Security>| -> anyhow::Result<Secured> {
-            let (secrets, names) = (security.secrets.known().clone(), NameRules::read(conf)?);
+            let (secrets, names) = (security.secrets.clone(), NameRules::read(conf)?);
             let tables = self.storage.installer.tables.clone();
-            let tokens = Arc::new(Tokens::new(tables, secrets, names, &self.settings));
+            let tokens =
+                Arc::new(Tokens::new(tables, self.raft.clone(), secrets, names, &self.settings));
             Ok(Secured { security, tokens })
         };
         Ok(Arc::new(AccessControl {

@@ -4,6 +4,7 @@ mod access_control;
 mod block_tokens;
 mod delegation;
 mod overdue_key;
+mod token_keys;
 
 use std::time::Duration;
 

@@ -36,6 +36,14 @@ pub trait TokenPasswords: Send + Sync + 'static {
     /// # Errors
     /// There is no such token, or it has expired.
     fn find(&self, identifier: &[u8]) -> Result<TokenOwner, InvalidToken>;
+
+    /// Checks that this server can judge the token now. A client gives up on an [`InvalidToken`].
+    ///
+    /// # Errors
+    /// The Java class and the message with which the client retries, here or at another server.
+    fn check_ready(&self, _identifier: &[u8]) -> Result<(), (&'static str, String)> {
+        Ok(())
+    }
 }
 
 /// The authentication and authorization settings of an RPC server.
@@ -215,6 +223,7 @@ impl Negotiation {
                     return Err(to_failure(AuthError::new(format!("unknown shared key {id}"))));
                 }
                 let tokens = self.security.tokens.as_ref().ok_or_else(malformed)?;
+                tokens.check_ready(&identifier)?;
                 let owner = tokens.find(&identifier);
                 (owner.map_err(|error| (class::INVALID_TOKEN, error.0))?, Proof::Token)
             }

@@ -1,18 +1,18 @@
 //! Delegation tokens, which the leader issues and renews and all members store.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use cluster_clock::ClusterClock;
 use hadoop_auth::NameRules;
 use hadoop_rpc::sasl::{InvalidToken, TokenOwner, TokenPasswords};
 use hadoop_rpc::server::CallContext;
+use hdds_client::security::SecretKeySource;
 use hdds_proto::common::{
     GetDelegationTokenResponseProto as Got, RenewDelegationTokenResponseProto as Renewed,
     TokenProto,
 };
-use hdds_security::SecretKeys;
 use om_core::{OmError, tables};
 use om_proto::{
     GetDelegationTokenResponseProto, OmRequest, OmTokenProto, RenewDelegationTokenResponseProto,
@@ -23,7 +23,9 @@ use prost::Message;
 use uuid::Uuid;
 
 use super::Security;
+use super::token_keys::TokenKeys;
 use crate::current::CurrentTables;
+use crate::raft_handle::{NOT_LEADER, NOT_READY, RaftHandle};
 use crate::settings::Settings;
 
 /// The Hadoop token kind of OM delegation tokens.
@@ -34,7 +36,8 @@ const MASTER_KEY: u32 = 1;
 /// Validates delegation tokens against the token table and SCM's secret keys.
 pub(crate) struct Tokens {
     tables: CurrentTables,
-    secrets: SecretKeys,
+    raft: Arc<RaftHandle>,
+    keys: TokenKeys,
     names: NameRules,
     /// The OM's RPC address as `host:port`, which tokens carry as their service.
     address: OnceLock<String>,
@@ -61,13 +64,15 @@ fn describe(token: &OmTokenProto) -> String {
 impl Tokens {
     pub fn new(
         tables: CurrentTables,
-        secrets: SecretKeys,
+        raft: Arc<RaftHandle>,
+        secrets: SecretKeySource,
         names: NameRules,
         settings: &Settings,
     ) -> Self {
         let (address, service, last) =
             (OnceLock::new(), settings.service.clone(), AtomicU32::new(0));
-        Self { tables, secrets, names, address, service, clock: settings.clock.clone(), last }
+        let (keys, clock) = (TokenKeys::new(secrets), settings.clock.clone());
+        Self { tables, raft, keys, names, address, service, clock, last }
     }
 
     /// The short name of an access id, which is a principal.
@@ -80,8 +85,8 @@ impl Tokens {
         let _ = self.address.set(address);
     }
 
-    /// Checks that a token is known and unexpired, and returns its password.
-    fn check(&self, token: &OmTokenProto) -> Result<Vec<u8>, String> {
+    /// Checks that a token is known and unexpired.
+    fn check(&self, token: &OmTokenProto) -> Result<(), String> {
         // Re-encode the identifier, so that it matches the stored row however the client encoded
         // it.
         let identifier = token.encode_to_vec();
@@ -98,7 +103,12 @@ impl Tokens {
                 describe(token)
             ));
         }
-        let key = Uuid::parse_str(token.secret_key_id()).ok().and_then(|id| self.secrets.get(id));
+        Ok(())
+    }
+
+    fn password(&self, token: &OmTokenProto) -> Result<Vec<u8>, String> {
+        self.check(token)?;
+        let key = Uuid::parse_str(token.secret_key_id()).ok().and_then(|id| self.keys.get(id));
         let key = key.ok_or_else(|| {
             format!(
                 "the key {:?} of token ({}) is not known",
@@ -106,7 +116,7 @@ impl Tokens {
                 describe(token)
             )
         })?;
-        Ok(key.sign(&identifier))
+        Ok(key.sign(&token.encode_to_vec()))
     }
 
     fn next_number(&self) -> u32 {
@@ -129,10 +139,33 @@ impl Tokens {
 }
 
 impl TokenPasswords for Tokens {
+    fn check_ready(&self, identifier: &[u8]) -> Result<(), (&'static str, String)> {
+        let stored = OmTokenProto::decode(identifier).ok().filter(|it| self.check(it).is_ok());
+        // Only the ready leader knows every token. Its followers admit those that they have, because they serve reads.
+        if let Err(error) = self.raft.check_leader() {
+            if error.class == NOT_READY {
+                return Err((NOT_READY, error.message));
+            }
+            if stored.is_none() || self.raft.leadership.borrow().leader.is_none() {
+                return Err((NOT_LEADER, error.message));
+            }
+        }
+        if let Some(token) = stored
+            && let Ok(key) = Uuid::parse_str(token.secret_key_id())
+            && self.keys.request(key)
+        {
+            return Err((
+                NOT_READY,
+                format!("The OM is waiting for the secret key {key} from SCM"),
+            ));
+        }
+        Ok(())
+    }
+
     fn find(&self, identifier: &[u8]) -> Result<TokenOwner, InvalidToken> {
         let token = OmTokenProto::decode(identifier);
         let token = token.map_err(|_| InvalidToken("malformed token identifier".to_owned()))?;
-        let password = self.check(&token).map_err(InvalidToken)?;
+        let password = self.password(&token).map_err(InvalidToken)?;
         let real_user = Some(token.real_user().to_owned()).filter(|real| !real.is_empty());
         Ok(TokenOwner { password, user: token.owner().to_owned(), real_user })
     }
