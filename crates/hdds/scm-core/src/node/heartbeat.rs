@@ -1,6 +1,8 @@
 //! Datanode heartbeats: processes their reports and returns the queued commands
 //! (`SCMDatanodeHeartbeatDispatcher`).
 
+use std::sync::Arc;
+
 use hdds_proto::hdds::container_action::Action as ContainerActionKind;
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{
@@ -118,6 +120,12 @@ impl Core {
         if request.datanode_details.persisted_op_state.is_some() {
             let (state, expiry) = reported_operational_state(&request.datanode_details);
             node.persisted = state;
+            // Commands and readers take the state from the details.
+            if reported_operational_state(&node.details) != (state, expiry) {
+                let details = Arc::make_mut(&mut node.details);
+                details.persisted_op_state = request.datanode_details.persisted_op_state;
+                details.persisted_op_state_expiry = Some(expiry);
+            }
             let ours = (node.operational, node.operational_expiry);
             if (state, expiry) != ours && is_leader {
                 resent = Some(Command::SetOperationalState { state: ours.0, expiry: ours.1 });

@@ -34,6 +34,21 @@ fn a_silent_datanode_is_stale_then_dead_and_comes_back_healthy() {
 }
 
 #[test]
+fn the_details_of_a_datanode_have_the_operational_state_of_its_last_heartbeat() {
+    use hdds_proto::hdds::NodeOperationalState::{InMaintenance, InService};
+    let mut world = World::ready(3);
+    for (state, expiry) in [(InMaintenance, 7), (InService, 0)] {
+        let mut heartbeat = world.heartbeat(1);
+        heartbeat.datanode_details.persisted_op_state = Some(state.into());
+        heartbeat.datanode_details.persisted_op_state_expiry = Some(expiry);
+        world.beat(&heartbeat);
+        let known = world.core.nodes.details(node_id(1)).unwrap();
+        assert_eq!(known.persisted_op_state(), state);
+        assert_eq!(known.persisted_op_state_expiry, Some(expiry));
+    }
+}
+
+#[test]
 fn the_pipelines_of_a_stale_datanode_close() {
     let mut world = World::ready(3);
     let container = world.container();
