@@ -17,7 +17,7 @@ LONG_PROCEDURES_MAX = 2
 
 
 class Datanodes(Procedure):
-    NAME, CHANCE = "datanodes", 0
+    NAME, CHANCE = "datanodes", 0.1
     # A second machine would lose data.
     EXCLUDES = ("damage",)
 
@@ -113,6 +113,7 @@ class Datanodes(Procedure):
             self.await_replicas()
         if lost == "all":
             self.restart(*site.scms)
+        self.truth.await_clean_status()
 
     @action(covers=[f"admin datanode diskbalancer {it}" for it in ("start", "update", "stop", "report")])
     def add_disk(self, choice: random.Random) -> None:

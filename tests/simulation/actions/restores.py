@@ -10,8 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 
 from tests.harness import archives, manual
+from tests.harness.cluster import SERVICE
 from tests.harness.configuration import read_site, write_site
 from tests.harness.operated import remove
+from tests.harness.settings import NO_ARCHIVE
 from tests.simulation.catalog import action
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE
@@ -38,6 +40,7 @@ class Backup:
 
 class Restores(Procedure):
     NAME, CHANCE, ORDER = "restores", 0.2, 8
+    COVERS = ("admin recovery unprotect", "admin archive delete")
 
     def configure(self) -> None:
         if self.site.key_file.exists():
@@ -275,6 +278,10 @@ class Restores(Procedure):
 
     def delete_all(self) -> None:
         self.admin("recovery", "unprotect", "--all")
+        if self.truth.look().get("archive"):
+            self.reconfigure(NO_ARCHIVE)
+            service = SERVICE if self.site.layout.is_ha else "omServiceIdDefault"
+            self.until("the archive is deleted", lambda: self.site.admin.run("admin", "archive", "delete", service))
         self.witnesses.delete_snapshot()
         self.witnesses.delete(*self.witnesses.state)
 

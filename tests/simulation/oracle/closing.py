@@ -53,8 +53,8 @@ class Closings:
         for id, since in self.seen[rule].items():
             met, due = [it for it in self.run.latency.since(since) if it.stall or it.machines], since + seconds
             for it in met:
-                is_failover = it.stall != OUTAGE and it.daemons and set(it.daemons) <= set(self.site.managers)
-                due = max(due, it.ended if is_failover else it.ended + it.recovery + repeat_seconds)
+                may_lose_commands = it.stall == OUTAGE or set(it.daemons) & set(self.site.datanodes)
+                due = max(due, it.ended + (it.recovery + repeat_seconds if may_lose_commands else 0))
             if asked > due + COMMAND_SECONDS:
                 raise Violation(rule, f"{id} for {asked - since:.0f} s, during {', '.join(it.what for it in met) or 'no fault'}")
 
