@@ -19,7 +19,7 @@ from tests.lockstep import control, disk
 from tests.lockstep.launch import SHARED, WORK
 from tests.simulation import catalog
 from tests.simulation.oracle import ending
-from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.outcomes import Failed, Inapplicable, Violation
 from tests.simulation.plan import Plan, Step
 from tests.simulation.run import Run
 from tests.simulation.site import Site
@@ -47,6 +47,9 @@ class Execution:
             self.finish()
         except Failed as failure:
             raise Violation("time: a request fails", failure) from None
+        except Inapplicable as error:
+            # The run would count as clean.
+            raise RuntimeError("the start or a final check was skipped") from error
 
     def start(self) -> None:
         run, site = self.run, self.run.site
