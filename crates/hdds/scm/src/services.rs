@@ -161,11 +161,11 @@ async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) 
 /// Checks datanode health periodically. A pause of this process delays heartbeats too, so it does
 /// not count towards their timeouts.
 async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationToken) {
-    let now_ms = || shared.clock().now().latest_ms();
-    let mut pauses = PauseDetector::new(now_ms());
+    let cluster_ms = || shared.clock().now().latest_ms();
+    let mut pauses = PauseDetector::new(cluster_ms());
     while !stopped(&stop, every).await {
         // Heartbeats are timed by the monotonic clock, which lacks the other part of a pause.
-        let late = pauses.check(every, now_ms()).stopped;
+        let late = pauses.check(every, cluster_ms()).stopped;
         let mut has_more = shared.with(|core, now| {
             if !late.is_zero() {
                 core.forgive_silence(late.as_millis() as Millis, now);

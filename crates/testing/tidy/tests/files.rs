@@ -173,8 +173,8 @@ fn only_partial_views_declare_protobuf_fields_in_rust() {
 #[test]
 fn every_crate_says_what_it_is_for() {
     for directory in tidy::crates(&root().join("crates")) {
-        let library = directory.join("src/lib.rs");
-        let text = fs::read_to_string(&library).expect("every crate has a library");
-        assert!(text.starts_with("//! "), "{} has no //! at its top", library.display());
+        let read = |name| fs::read_to_string(directory.join(name));
+        let text = read("src/lib.rs").or_else(|_| read("src/main.rs")).expect("a crate root");
+        assert!(text.starts_with("//! "), "{} has no //! at its top", directory.display());
     }
 }
