@@ -53,6 +53,7 @@ class Disk:
 class BlockVolumes(Feature):
     # A secure cluster requires certificates of NBD clients.
     NAME, CHANCE, GATEWAYS, EXCLUDES = "block-volumes", 0.25, ("nbd",), ("secure",)
+    COVERS = ("nbd", "disk list")
 
     def configure(self) -> None:
         self.site.configure_all({"ozonide.nbd.address": f"0.0.0.0:{PORT}"})
@@ -310,7 +311,7 @@ class BlockVolumes(Feature):
             if (report := json.loads(self.command("repair", "--dry-run", disk.path)))["corrupt"]:
                 raise Violation("bytes: a block volume is corrupt", f"{disk.path}: {report}")
 
-    @action(weight=0.7, covers=["disk delete", "disk list"])
+    @action(weight=0.7, covers=["disk delete"])
     def delete(self, choice: random.Random) -> None:
         with self.as_administrator(choice) as disk, self.as_guest(disk):
             if len(self.disks) < 3 or (info := self.info(disk))["clones"]:

@@ -67,13 +67,11 @@ def problem(run: Run, written: set[int]) -> Violation | None:
     site = run.site
     rows = {row["containerID"]: row for row in site.admin.query("container", "list", "--all")}
     states = {id: row["state"] for id, row in rows.items()}
+    has_archive = site.settings.get("ozonide.om.archive.enabled") != "false"
+    archived = {id for id, row in rows.items() if has_archive and row["owner"].endswith("#archive")}
     for name in running_datanodes(site):
         held = block_bytes(site, name, DELETED_BYTES_MIN if run.kept_bytes else 0)
-        left = {
-            f"#{id} {states.get(id)}": size
-            for id, size in sorted(held.items())
-            if size and not rows.get(id, {}).get("owner", "").endswith("#archive")
-        }
+        left = {f"#{id} {states.get(id)}": size for id, size in sorted(held.items()) if size and id not in archived}
         if sum(left.values()) > run.kept_bytes:
             return Violation("space: deleted data stay on a disk", f"{name} has {left}, of which {run.kept_bytes} may stay")
         if (used := shutil.disk_usage(site.data(name)).used) > run.kept_bytes + OVERHEAD_BYTES_MAX:
