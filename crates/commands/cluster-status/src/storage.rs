@@ -136,6 +136,9 @@ pub struct Storage {
     /// The members of each open RATIS/THREE pipeline.
     #[serde(skip)]
     pub(crate) replicated_pipelines: Vec<Vec<String>>,
+    /// The ids of all open pipelines.
+    #[serde(skip)]
+    pub(crate) open_pipeline_ids: BTreeSet<String>,
     /// Of all their volumes.
     pub capacity_bytes: u64,
     /// By containers.
@@ -206,13 +209,14 @@ impl Storage {
         let (mut open_pipelines, mut unregistered_datanodes) = (BTreeMap::new(), BTreeMap::new());
         let in_use: BTreeSet<_> = nodes.iter().map(|node| endpoint(&node.node_id)).collect();
         let mut pipelines_of_absent = BTreeMap::<String, Vec<String>>::new();
-        let mut replicated_pipelines = Vec::new();
+        let (mut replicated_pipelines, mut open_pipeline_ids) = (Vec::new(), BTreeSet::new());
         for open in pipelines.iter().filter(|it| it.state() == PipelineState::PipelineOpen) {
             *open_pipelines.entry(open.members.len()).or_default() += 1;
+            let id = hdds_proto::convert::pipeline_id(&open.id).map(|id| id.to_string());
+            open_pipeline_ids.extend(id.clone());
             let members = open.members.iter();
             for absent in members.clone().filter(|it| !in_use.contains(&endpoint(it))) {
-                let id = hdds_proto::convert::pipeline_id(&open.id).map(|id| id.to_string());
-                pipelines_of_absent.entry(absent.uuid().to_owned()).or_default().extend(id);
+                pipelines_of_absent.entry(absent.uuid().to_owned()).or_default().extend(id.clone());
             }
             if open.members.len() == 3 && open.ec_replication_config.is_none() {
                 replicated_pipelines.push(members.clone().map(|it| it.uuid().to_owned()).collect());
@@ -251,6 +255,7 @@ impl Storage {
             unregistered,
             pipelines_of_absent,
             replicated_pipelines,
+            open_pipeline_ids,
             capacity_bytes: sum(|node| node.capacity()),
             used_bytes: sum(|node| node.used()),
             remaining_bytes: sum(|node| node.remaining()),

@@ -46,6 +46,7 @@ fn of_stalls(storage: &Storage) -> Option<Problem> {
     let (members, open) =
         [2, 3, 1].iter().find_map(|it| storage.open_pipelines.get_key_value(it))?;
     let stalls = storage.datanodes.iter().flat_map(|it| it.findings.of(Kind::PipelineStalled));
+    let stalls = stalls.filter(|it| storage.open_pipeline_ids.contains(&it.object));
     let mut stalled_members = BTreeMap::<&str, usize>::new();
     for stall in stalls.filter(|it| it.error == members.to_string()) {
         *stalled_members.entry(&stall.object).or_default() += 1;

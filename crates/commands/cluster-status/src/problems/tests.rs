@@ -298,9 +298,10 @@ fn an_overdue_snapshot_schedule_is_a_warning_that_names_its_bucket() {
 
 #[test]
 fn a_stalled_disk_is_critical_only_if_its_pipeline_needs_it() {
-    for (size, is_critical) in [(3, false), (2, true)] {
+    for (size, open, is_critical) in [(3, "p", false), (2, "p", true), (2, "other", false)] {
         let (members, mut storage) = cluster();
         storage.open_pipelines = [(size, 1)].into();
+        storage.open_pipeline_ids = [open.to_owned()].into();
         let stall = Finding::new(Kind::PipelineStalled, "p").because(size.to_string());
         storage.datanodes[0].findings.diagnosis.findings.push(stall);
         let problems = of(&members, Some(&Ok(storage)));
