@@ -19,6 +19,8 @@ struct Daemon<'a> {
     findings: &'a Findings,
     /// A full disk is already among its problems.
     is_known_full: bool,
+    /// It leads the OMs or the SCMs.
+    is_leader: bool,
 }
 
 /// Those that are running and in service.
@@ -35,6 +37,7 @@ impl<'a> Daemons<'a> {
                 peer_names: &member.peer_names,
                 findings: &member.findings,
                 is_known_full: false,
+                is_leader: member.role == Role::Leader,
             }));
         }
         let datanodes = datanodes.iter().filter(|it| it.is_running() && !it.is_out_of_service());
@@ -43,6 +46,7 @@ impl<'a> Daemons<'a> {
             peer_names: std::slice::from_ref(&node.id),
             findings: &node.findings,
             is_known_full: !node.full_volumes.is_empty(),
+            is_leader: false,
         }));
         Self(all)
     }
@@ -145,8 +149,12 @@ impl Daemon<'_> {
 }
 
 fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
+    // A leader hands over within seconds if it can. Until it has, writes wait for its disk.
+    let severity = if daemon.is_leader { Severity::Critical } else { Severity::Warning };
     let errors = daemon.directories(Kind::DiskError).into_iter().map(|it| {
-        let found = daemon.warning(
+        let found = problem(
+            severity,
+            &daemon.subject,
             &format!("failed to write to {}: {}", it.object, it.error),
             "if the error lasts, the daemon stops using the disk, or exits",
             "check the mount and `dmesg`; repair or replace the disk, and restart the daemon",

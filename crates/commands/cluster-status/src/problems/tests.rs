@@ -193,6 +193,16 @@ fn a_disk_error_is_reported_once_for_nested_directories() {
 }
 
 #[test]
+fn a_disk_error_of_a_member_is_critical_while_it_leads() {
+    for (member, severity) in [(0, Severity::Critical), (1, Severity::Warning)] {
+        let mut ozone_managers = service(&[Role::Leader, Role::Follower, Role::Follower]);
+        add(&mut ozone_managers[member].findings, Kind::DiskError, "/meta", 3);
+        let members = Members { ozone_managers, scms: service(&[Role::Leader]) };
+        assert_eq!(of(&members, Some(&Ok(healthy())))[0].severity, severity);
+    }
+}
+
+#[test]
 fn a_degraded_pipeline_is_a_warning() {
     let (members, mut storage) = cluster();
     storage.open_pipelines = [(2, 1)].into();
