@@ -39,6 +39,12 @@ class FileSystems(Feature):
     def name_nodes(self) -> list[str]:
         return self.hosts("hdfs") + (self.hosts("om") if self.is_embedded else [])
 
+    def had_spare_gateway(self, began: float) -> bool:
+        """Whether only the machine of one of two HDFS gateways was disturbed since then."""
+        machines = {machine for it in self.run.latency.since(began) for machine in it.machines or [""]}
+        gateways = {machine_of(name) for name in self.site.gateways if kind(name) == "hdfs"}
+        return bool(machines) and machines < gateways
+
     def uri(self, path: str) -> str:
         return f"ofs://{self.site.ha_settings()['ozone.om.service.ids'] if self.site.layout.is_ha else self.hosts('om')[0]}{path}"
 
@@ -75,4 +81,4 @@ class HdfsGateways(Feature):
 
 
 class Embedded(Feature):
-    NAME, CHANCE, NEEDS, SETTINGS = "embedded", 0, ("logs",), {"ozonide.hdfs.embedded": "true"}
+    NAME, CHANCE, NEEDS, SETTINGS = "embedded", 0.15, ("logs",), {"ozonide.hdfs.embedded": "true"}

@@ -207,6 +207,9 @@ class Files(Feature):
     @action(covers=["sh snapshot restore"])
     def restore(self, choice: random.Random) -> None:
         bucket = self.bucket()
+        if not tree.below(bucket.guess(), SNAPSHOTS):
+            self.snapshot(choice)
+            self.race(choice)
         if not (held := sorted(it for it in tree.below(bucket.guess(), SNAPSHOTS) if it.count("/") < 2)):
             raise Inapplicable
         name, _, path = choice.choice(held).partition("/")

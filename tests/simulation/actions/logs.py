@@ -72,6 +72,7 @@ class OpenReader:
     path: str
     # What was acknowledged when it opened the file.
     content: bytes
+    opened: float = field(default_factory=time.monotonic)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
@@ -159,11 +160,14 @@ class Logs(Feature):
         except Refused:
             return False
         except Failed as failure:
+            if self.systems.had_spare_gateway(began):
+                raise Violation("time: a writer fails with one of two gateways", f"{what}: {failure}") from None
             self.run.log(f"{what} has failed: {failure}")
             log.is_in_doubt = True
             return False
         if began >= self.noticed:
             log.acknowledge(stream.version)
+            log.is_in_doubt &= log not in self.lasting.values()
         return True
 
     def end(self, log: Log, stream: Stream) -> None:
@@ -274,7 +278,7 @@ class Logs(Feature):
         with self.any_log(choice) as log:
             if len(log.names) == NAMES_MAX or log.is_in_doubt or any(isinstance(it.client, Ofs) for it in log.streams):
                 raise Inapplicable
-            old = log.path
+            old, self.readers = log.path, [it for it in self.readers if it.path != log.path]
             log.names.append(f"{log.names[-1].rpartition('/')[2]}-moved")
             choice.choice(self.systems.clients).rename(old, log.path)
 
@@ -322,7 +326,8 @@ class Logs(Feature):
             raise Violation("bytes: an open reader gets wrong bytes", f"{len(found)} for {start} to {end} of {opened.path}")
 
     def roll_back(self, since: float) -> None:
-        self.restored, self.noticed, self.readers = time.monotonic(), math.inf, []
+        self.restored, self.noticed = time.monotonic(), math.inf
+        self.readers = [it for it in self.readers if it.opened < since]
         for log in self.logs:
             log.roll_back(since)
             log.is_in_doubt = True
