@@ -5,6 +5,7 @@ import pathlib
 import subprocess
 
 from tests.harness import hosts
+from tests.harness.cluster import SERVICE
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import write_site
 from tests.harness.deployed import HTTP_PORTS, S3_PORT, Deployed, machine_of
@@ -78,7 +79,8 @@ class Site(Deployed):
     def write_configuration(self) -> None:
         single = {"ozone.scm.names": self.host("scm1"), "ozone.om.address": self.host("om1")}
         common = self.settings | (self.ha_settings() if self.layout.is_ha else single)
-        write_site(self.conf, common)
+        # Without this, `ozone fs` would act on local files.
+        write_site(self.conf, common | {"fs.defaultFS": f"ofs://{SERVICE if self.layout.is_ha else self.host('om1')}/"})
         for name in self.daemons:
             write_site(self.root / "conf" / name, common | self.directory_settings(name))
 
