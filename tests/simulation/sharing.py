@@ -111,9 +111,9 @@ class Sharing(Feature, abc.ABC):
         listed = self.s3(self.superuser, "GET", f"?delimiter=%2F&prefix={SNAPSHOTS}%2F").body.decode()
         return re.findall(rf"<Prefix>{SNAPSHOTS}/(\w+)/", listed)
 
-    def listing(self) -> View:
+    def listing(self, is_whole: bool = True) -> View:
         view = {}
-        for prefix in ["", *(f"{SNAPSHOTS}%2F{name}%2F" for name in self.snapshots())]:
+        for prefix in ["", *(f"{SNAPSHOTS}%2F{name}%2F" for name in (self.snapshots() if is_whole else ()))]:
             for it in ElementTree.fromstring(self.s3(self.superuser, "GET", f"?prefix={prefix}").body).iterfind("{*}Contents"):
                 owner = it.findtext("{*}Owner/{*}DisplayName", "").partition("@")[0]
                 if length := int(it.findtext("{*}Size", "")):
@@ -131,7 +131,7 @@ class Sharing(Feature, abc.ABC):
 
     def stepwise(self, user: str | None, *words: object, interruption: int | None = None) -> None:
         """The readers try each state that the command passes through."""
-        seen = [{path: entry._replace(readers=frozenset()) for path, entry in self.view.items()}]
+        seen = [self.listing(is_whole=False)]
         with SteppedCommand(self.run, user, *words) as running:
             for _ in itertools.takewhile(lambda _: running.advance(1), range(STOPS_MAX)):
                 self.survey.check_midway(seen)

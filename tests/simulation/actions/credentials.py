@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import itertools
 import json
 import math
 import random
@@ -35,13 +36,13 @@ TRUSTED = [
     },
 ]
 TRUST = {"Statement": [{"Effect": "Allow", **it} for it in TRUSTED]}
-# A command prints the text while the fact is not absent.
+# A command prints the text while none of the facts is absent.
 LISTINGS = [
     ("user list", "erin", "the user erin"),
     ("access-key list -u erin", "erin", "the user erin"),
-    ("group list", "erin", "the permission of erin"),
-    ("policy list dana", "reads", "the permission of dana"),
-    ("policy show dana reads", BUCKET, "the permission of dana"),
+    ("group list", "erin", "the permission of erin", "the user erin"),
+    ("policy list dana", "reads", "the permission of dana", "the user dana"),
+    ("policy show dana reads", BUCKET, "the permission of dana", "the user dana"),
     ("role list", ROLE, "the role"),
     (f"role show {ROLE}", "sts:AssumeRole", "the role"),
     ("provider list", provider.HOST, "the provider"),
@@ -308,12 +309,12 @@ class Credentials(Issuing):
         if form(signer.client, "CreateAccessKey").status == 200:
             raise Violation("access: it grows unasked", f"{signer.name} has created an access key")
 
-    @action(covers=[*(" ".join(["admin", *words.split()[:2]]) for words, _, _ in LISTINGS), "ListS3Users"])
+    @action(covers=[*(" ".join(["admin", *words.split()[:2]]) for words, *_ in LISTINGS), "ListS3Users"])
     def review(self, choice: random.Random) -> None:
         """A listing has what exists, and nothing that was removed."""
-        words, text, fact = choice.choice(LISTINGS)
+        words, text, *facts = choice.choice(LISTINGS)
         began, printed = time.monotonic(), b""
         with contextlib.suppress(Refused):
             printed = command(self.run, None, "admin", *words.split(), refusals=REFUSALS)
-        if (text.encode() in printed) not in map(bool, self.ledger.possible(fact, began)):
-            raise Violation("access: a listing is wrong", f"admin {words} about {fact}: {printed!r}")
+        if (text.encode() in printed) not in map(all, itertools.product(*(self.ledger.possible(fact, began) for fact in facts))):
+            raise Violation("access: a listing is wrong", f"admin {words} about {facts[0]}: {printed!r}")

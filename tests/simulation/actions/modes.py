@@ -43,6 +43,7 @@ class Modes(Sharing):
     def create_bucket(self, choice: random.Random) -> None:
         self.clients = self.run.feature(Users).clients | {SUPERUSER: S3(self.run, (SUPERUSER, "any"))}
         self.interfaces = {**self.interfaces, "WebHDFS": lambda user, path: is_admitted(lambda: self.web(user, "GET", path, "OPEN", length=1))}
+        self.ids: dict[str, int] = {}
         self.commands = self.reading_commands()
         self.run.ozone("sh", "volume", "create", self.VOLUME)
         self.run.ozone("sh", "bucket", "create", self.root, "--layout", "FILE_SYSTEM_OPTIMIZED")
@@ -60,8 +61,8 @@ class Modes(Sharing):
     def web(self, user: str, method: str, path: str, operation: str, body: bytes = b"", **parameters: object) -> bytes:
         return WebHdfs(self.run, user).call(method, f"{self.root}/{path}", operation, body, **parameters)
 
-    def listing(self) -> View:
-        view, directories, self.ids = {}, ["", SNAPSHOTS], {}
+    def listing(self, is_whole: bool = True) -> View:
+        view, directories = {}, ["", SNAPSHOTS] if is_whole else [""]
         for directory in directories:
             # The OM may just have renamed a directory of the trash.
             with contextlib.suppress(*[Refused] * is_within(directory, TRASH)):
@@ -69,7 +70,7 @@ class Modes(Sharing):
                     path, is_file = posixpath.join(directory, it["pathSuffix"]), it["type"] == "FILE"
                     permission = Permission(it["owner"], it["group"], it["permission"], it.get("aclBit", False))
                     view[path], self.ids[path] = Entry(it["length"] or None if is_file else None, permission), it["fileId"]
-                    directories += [] if is_file else [path]
+                    directories += [] if is_file or path == TRASH and not is_whole else [path]
         return view
 
     def contradictions(self, view: View) -> Iterator[Violation]:

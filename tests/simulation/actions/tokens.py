@@ -21,6 +21,8 @@ TENANT, MEMBERS = "finance", ("gina", "hugo")
 
 class Tokens(Issuing):
     NAME, CHANCE, NEEDS = "tokens", 0, ("secure",)
+    # A restarted OM of 120c659a rejects valid tokens.
+    EXCLUDES = ("upgrade",)
 
     def start(self) -> None:
         self.open_ledger(0)

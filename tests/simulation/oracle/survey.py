@@ -27,7 +27,8 @@ class Bucket(Protocol):
     interfaces: Mapping[str, Probe]
     commands: Mapping[str, Probe]
 
-    def listing(self) -> View: ...
+    def listing(self, is_whole: bool = True) -> View:
+        """Otherwise without snapshots and trash."""
 
     def contradictions(self, view: View) -> Iterable[Violation]:
         """Between the readers and the permissions that are shown."""
@@ -94,12 +95,12 @@ class Survey:
 
     def check_midway(self, seen: list[View]) -> None:
         """While the client of an action is stopped. `seen` collects the states that were checked."""
-        pending, listing = self._pending, self.bucket.listing()
+        pending, listing = self._pending, self.bucket.listing(is_whole=False)
         if pending and listing not in seen and not self._has_doubts():
             seen.append(listing)
             what, change = pending
             view = self._read({path: it for path, it in listing.items() if is_within(path, *change.paths, *change.replaces)}, None)
-            if self.bucket.listing() == listing and self._pending is pending:
+            if self.bucket.listing(is_whole=False) == listing and self._pending is pending:
                 self._report(f"while {what}", self.access.gains(view, change))
 
     def glance(self) -> None:
