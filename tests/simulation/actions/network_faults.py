@@ -46,7 +46,9 @@ class Links(Fault):
         with self.aimed_at(name, choice):
             for link in links:
                 self.site.network.set_cut(*link, True)
-        time.sleep(duration(choice))
+        # Only SCM is in contact with every datanode.
+        is_cut_off = all({(machine_of(name), scm), (scm, machine_of(name))} & {*links} for scm in map(machine_of, self.site.scms))
+        self.hold([it for it in self.neighbors(name) if it in self.site.datanodes and is_cut_off], duration(choice))
         for link in links:
             self.site.network.set_cut(*link, False)
 

@@ -3,6 +3,7 @@
 import itertools
 import math
 import random
+import re
 import threading
 import time
 
@@ -10,15 +11,19 @@ from tests.harness.cluster import SERVICE
 from tests.simulation.actions.traffic import Traffic
 from tests.simulation.catalog import Feature
 from tests.simulation.clients import admin
+from tests.simulation.clients.s3 import TIMEOUT_SECONDS
 from tests.simulation.oracle import status
 from tests.simulation.oracle.closing import STAYS_OPEN, Closings
-from tests.simulation.oracle.history import History
+from tests.simulation.oracle.history import History, Write
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
-from tests.simulation.site import kind
+from tests.simulation.site import GATEWAY_DIGIT, kind
 
 VOLUME = "/truth"
 # Between two reports: while a write waits, during a disturbance, and otherwise.
-STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 10, 30
+STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 8, 30
+# Nothing probes the speed of a link, or the way from a gateway to a daemon.
+UNOBSERVED = re.compile(rf"slow link|partition of [^(]*m{GATEWAY_DIGIT}")
 
 
 class Truth(Feature):
@@ -37,9 +42,12 @@ class Truth(Feature):
         self.run.repeat("status", 0.5, self.watch)
         self.run.repeat("closings", 20, lambda _: self.closings.check())
 
+    def writes(self) -> list[Write[bytes | None]]:
+        return [write for key in self.run.feature(Traffic).keys for write in key.writes]
+
     def stalled_since(self) -> float:
         """When the first write after the last acknowledged one has begun."""
-        writes = [write for key in self.run.feature(Traffic).keys for write in key.writes]
+        writes = self.writes()
         acknowledged = max(write.began for write in writes if write.ended < math.inf)
         return min((write.began for write in writes if write.began > acknowledged), default=math.inf)
 
@@ -60,9 +68,12 @@ class Truth(Feature):
         during = ", ".join(it.what for it in met or disturbances[-1:]) or "no fault"
         for name in [name for name, due in self.run.impaired.items() if due <= asked]:
             status.check_named(report, kind(name), self.site.host(name), during)
-        if not self.run.steps_have_ended.is_set():
+        if not self.run.steps_have_ended.is_set() and not UNOBSERVED.search(during):
             ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
             self.stalls.check(report, asked, self.stalled_since(), ended, during)
+            waits = [it.ended - it.began for it in self.writes() if min(it.ended, it.began + TIMEOUT_SECONDS) > asked - status.FLUENT_SECONDS]
+            if max(waits, default=math.inf) < UNDISTURBED_SECONDS_MAX and not self.run.latency.is_outage(asked):
+                status.check_writable(report, during)
         status.check_calm(self.defects(report), asked - max((it.ended + it.recovery for it in disturbances), default=self.began), during)
         if len(leaders := admin.leaders(report, "om")) > 1:
             self.check_histories(leaders)

@@ -1,6 +1,7 @@
 """Whether a report of `ozone admin status` agrees with the faults, and with what clients experience (docs/operate/status.md)."""
 
 import math
+import re
 
 from tests.simulation.clients.admin import Json, problems
 from tests.simulation.outcomes import Violation
@@ -11,6 +12,8 @@ STALL_SECONDS_MAX = 30
 RETRY_SECONDS = 17
 # From the recovery until no daemon has a problem, and until no container has one.
 CLEAN_SECONDS_MAX, REPAIR_SECONDS_MAX = 180, 1200
+# Longer than a report can be out of date.
+FLUENT_SECONDS = 20
 SUBJECTS = {"om": "Ozone Manager", "scm": "SCM", "dn": "datanode", "s3g": "S3 gateway", "hdfs": "HDFS gateway", "nbd": "NBD gateway"}
 
 
@@ -34,6 +37,13 @@ def check_calm(found: list[str], seconds: float, after: str) -> None:
         limit = 0 if problem.startswith("CRITICAL") else REPAIR_SECONDS_MAX if "container" in problem else CLEAN_SECONDS_MAX
         if seconds > limit:
             raise Violation("truth: status has a problem without a fault", f"{problem}, {seconds:.0f} s after the recovery from {after}")
+
+
+def check_writable(report: Json, during: str) -> None:
+    """For a report that has followed `FLUENT_SECONDS` in which no replicated write has waited."""
+    for problem in problems(report):
+        if re.search(r"no writable pipeline(: too many disks| for .*THREE)", problem):
+            raise Violation("truth: status reports an outage that clients do not have", f"{problem}, during {during}")
 
 
 class Stalls:
