@@ -29,15 +29,11 @@ COVERS = {
     ("",): ("crates/", "proto/", "golden/"),
 }
 # These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
-NEED_THE_MACHINE = (
-    *("faults/test_silence", "faults/test_degraded", "faults/test_leadership", "faults/test_frozen", "s3/test_crowd", "ceph/"),
-    *("interop/test_kerberos", "interop/test_side_by_side", "released/"),
-)
+NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
 WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
 OPTIONS = {
     # Their logs show each fault as it happens, also if the step passes or hangs.
     ("torture/", "rehearsal/"): " -s",
-    ("faults/test_silence", "faults/test_degraded"): " --java",
     ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
 }
 LAST_RELEASE = "OZONIDE_PREVIOUS=${OZONIDE_PREVIOUS:-$(tools/last-release)}\nexport OZONIDE_PREVIOUS\n"
@@ -45,7 +41,15 @@ PACKAGES = needs("command -v micromamba", "micromamba") + "env -u RUSTC_WORKSPAC
 
 CARGO_TEST = "cargo test --release --locked -p workspace-features"
 OM_SIM, HDDS_SIM = (f'tools/checked "$CARGO_TARGET_DIR/release/{name}" --seed "$seed"' for name in ("om-sim", "hdds-sim"))
+# These tests of virtual time run once more on ext4 and the kernel's TCP, with the Java client.
+IN_REAL_TIME = {
+    "silence": pytest("faults/test_silence.py::test_silent_leaders_delay_no_request_too_long"),
+    "degraded": pytest("faults/test_degraded.py::test_no_request_fails_while_a_machine_is_away[survivors-restart]"),
+    "full-disks": pytest("faults/test_recovery.py::test_full_disks_fail_no_request"),
+    "upgrade": LAST_RELEASE + pytest("faults/test_rolling_upgrade.py"),
+}
 OTHER_STEPS = [
+    *(Step(f"real-time/{name}", f"{command} --real-time --java", covers=("crates/", "tests/faults/")) for name, command in IN_REAL_TIME.items()),
     Step("seeds/namespace", f"{OM_SIM} --seconds 600", 1, covers=NAMESPACE),
     Step("seeds/block-volumes", f"{OM_SIM} --seconds 300 --disks", 1, covers=(*DISKS, *NAMESPACE)),
     Step("seeds/block-layer", f"{HDDS_SIM} --runs 3000", 1, covers=BLOCK_LAYER),
@@ -93,15 +97,15 @@ def collect() -> list[Test]:
 def step_of(name: str, tests: list[Test]) -> Step:
     command = pytest(*(test.id for test in tests)) + "".join(words for prefixes, words in OPTIONS.items() if name.startswith(prefixes))
     covers = next(paths for prefixes, paths in COVERS.items() if name.startswith(prefixes))
-    step = Step(name, command, ALONE, covers=(*covers, f"tests/{name.partition('/')[0]}/", "tests/harness/"))
+    step = Step(name, command, ALONE, covers=(*covers, f"tests/{name.partition('/')[0]}/", "tests/harness/", "tests/lockstep/"))
     if name.startswith("rehearsal/") or any("previous" in test.fixtures for test in tests):
         return replace(step, command=LAST_RELEASE + command)
     if name.startswith("deploy/test_packages"):
         return replace(step, command=PACKAGES + command)
     if name.startswith(NEED_THE_MACHINE):
         return step
-    # A test on hosts has the default timings, so it mostly waits.
-    mostly_waits = all("hosts" in test.markers for test in tests)
+    # A test on hosts has the default timings, so in real time it mostly waits.
+    mostly_waits = all("hosts" in test.markers and "virtual" not in test.markers for test in tests)
     return replace(step, cores=2 if name.startswith(WITH_JAVA_DAEMONS) else 0.5 if mostly_waits else 1, minutes_max=60)
 
 

@@ -50,7 +50,7 @@ class Usage(NamedTuple):
 class Quiet(Operated):
     """Has none of the shortened timers of the harness."""
 
-    BASE_SETTINGS = {}
+    SHORT_TIMERS = {}
 
     def write_configuration(self) -> None:
         super().write_configuration()

@@ -7,32 +7,25 @@ import email.utils
 import hashlib
 import http.client
 import json
-import os
 import re
 import time
 import uuid
 from typing import Any
 
+from tests.harness.clocks import clocks
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET, Machines
 from tests.harness.objects import Objects
-from tests.harness.preload import Clock, preloading
-from tests.harness.prerequisites import Unavailable
-from tests.harness.settings import FAST_DELETION
+from tests.harness.settings import FREQUENT_CLEANUPS, MINUTE
 
 DAY = 86_400
 YEAR = 365 * DAY
-# The services run often, so that each sees a short fault. Nothing expires within an hour.
-SETTINGS = FAST_DELETION | {
-    "ozonide.s3.lifecycle.day": "1h",
-    "ozone.om.open.key.cleanup.service.interval": "1s",
-    "ozone.om.open.mpu.cleanup.service.interval": "1s",
-    "ozone.snapshot.deleting.service.interval": "1s",
-    "fs.trash.interval": 1440,
-    "fs.trash.checkpoint.interval": 0.05,
-}
+# The daily services see a fault too. Nothing expires within a day.
+SETTINGS = FREQUENT_CLEANUPS | {"fs.trash.interval": 1440, "fs.trash.checkpoint.interval": 0.05}
 # The daemons compare their clocks every 5 s, and an OM learns those of the datanodes one round later.
 COMPARISON_SECONDS = 11
+# Then each service that lets something expire runs once.
+EXPIRY_SECONDS = COMPARISON_SECONDS + MINUTE
 RETENTION = (
     b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
     b"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>90</Days></DefaultRetention></Rule></ObjectLockConfiguration>"
@@ -43,33 +36,27 @@ class Clocked(Machines):
     """`layout` has the daemons of each machine. They share its clock and its boot id."""
 
     def __init__(self, clusters: Clusters, layout: dict[str, list[str]]) -> None:
-        if os.geteuid():
-            raise Unavailable("only root can give a daemon another boot id")
         self.machine_of = {name: machine for machine, names in layout.items() for name in names}
-        # Seconds that are added to a machine's uptime, from the next start of its daemons.
-        self.extra_uptime: dict[str, int] = {}
+        self.clock = clocks(clusters, layout)
         super().__init__(dataclasses.replace(clusters.options, ha="om3" in self.machine_of), 3, SETTINGS)
-        self.clock = Clock(self.root, layout)
-        self.clock.create()
-        self.clock.try_out()
-        for machine in layout:
-            self.change_boot_id(machine)
 
-    def change_boot_id(self, machine: str) -> None:
-        (self.root / f"{machine}.boot").write_text(f"{uuid.uuid4()}\n")
+    def host(self, name: str) -> str:
+        return self.clock.host(self.machine_of[name])
 
     def launcher(self, name: str) -> list[str]:
-        machine = self.machine_of[name]
-        script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-        uptime = ["--time", f"--boottime={self.extra_uptime[machine]}"] if machine in self.extra_uptime else []
-        return ["unshare", "--mount", *uptime, "sh", "-c", script, str(self.root / f"{machine}.boot"), *preloading(machine, self.clock)]
+        return self.clock.prefix(self.machine_of[name])
 
-    def restart(self, machine: str, error_seconds: int, reboots: bool) -> None:
+    def restart(self, machine: str, error_seconds: int, reboots: bool, extra_uptime: int = 0) -> None:
         names = [name for name in self.managers + self.datanodes if self.machine_of[name] == machine]
         self.down(*reversed(names))
         self.clock.jump(machine, error_seconds)
+        self.clock.add_uptime(machine, extra_uptime)
         if reboots:
-            self.change_boot_id(machine)
+            gateways = [name for name in self.processes if self.machine_of[name] == machine]
+            self.down(*gateways)
+            self.clock.reboot(machine)
+            for name in gateways:
+                self.spawn(name, *self.config(name), name)
         self.up(*names)
         self.until("SCM leaves safe mode", self.is_out_of_safe_mode)
         self.leader("ozoneManagers")

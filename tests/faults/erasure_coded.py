@@ -4,7 +4,7 @@ from tests.harness.machines import Machines
 
 CELL = 1 << 20
 EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
-SETTINGS: dict[str, object] = {"ozone.scm.ec.pipeline.minimum": 2, "ozone.scm.heartbeat.thread.interval": "1s"}
+SETTINGS: dict[str, object] = {"ozone.scm.ec.pipeline.minimum": 2}
 
 
 def holders(cluster: Machines) -> dict[int, dict[int, str]]:

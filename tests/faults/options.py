@@ -9,5 +9,5 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--transfer-rounds", type=int, default=20, metavar="N", help="leadership transfers in each cluster")
     add("--transfer-clusters", type=int, default=2, metavar="N", help="clusters that transfer leadership side by side")
     add("--replicas-containers", type=int, default=20, metavar="N", help="containers that are filled before replicas are lost")
-    add("--replicas-rate", type=float, default=2, metavar="N", help="keys written and read per second meanwhile; 0 is unlimited")
-    add("--replicas-java", action="append", default=[], choices=("scm", "om", "dn"), help="a kind of daemon that is Java Ozone's; repeatable")
+    add("--replicas-rate", type=float, default=0.2, metavar="N", help="keys written and read per second meanwhile; 0 is unlimited")
+    add("--replicas-java", action="append", default=[], choices=("scm", "om", "dn"), help="a kind of daemon that is Java's; needs --real-time")

@@ -13,17 +13,20 @@ from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import HOST
 from tests.harness.settings import WITH_JAVA_DAEMONS
+from tests.lockstep.control import is_virtual
 
 KEY_BYTES = 300_000
 # Keys that are written before containers are closed.
 KEYS = 60
-CLOSE_SECONDS_MAX = 60
+# Writers get 150 s, and the command and its report take a heartbeat each.
+CLOSE_SECONDS_MAX = 240
 
 
 class Racks(Machines):
     """The daemons whose names begin with one of `java` are Java Ozone's. Commands and load are always Ozonide's."""
 
-    BASE_SETTINGS = {
+    # In real time the tests are benchmarks, and these keep the wait for timers out of their results.
+    SHORT_TIMERS = {
         "ozone.scm.stale.node.interval": "6s",
         "ozone.scm.dead.node.interval": "10s",
         "ozone.scm.heartbeat.thread.interval": "1s",
@@ -41,7 +44,6 @@ class Racks(Machines):
         "hdds.container.scrub.data.scan.interval": "20s",
         "hdds.container.scrub.min.gap": "10s",
         "hdds.container.scrub.volume.bytes.per.second": "100000000",
-        "hdds.datanode.use.datanode.hostname": "true",
         "hdds.scm.wait.time.after.safemode.exit": "5s",
         "ozone.scm.pipeline.creation.interval": "5s",
         # The open containers of a pipeline without a majority are re-replicated only after its removal.
@@ -59,7 +61,8 @@ class Racks(Machines):
                 "net.topology.node.switch.mapping.impl": "org.apache.hadoop.net.TableMapping",
                 "net.topology.table.file.name": table,
             }
-        super().__init__(dataclasses.replace(options, ha=False), datanodes, settings | {"hdds.scm.safemode.min.datanode": datanodes})
+        settings = settings | {"hdds.scm.safemode.min.datanode": datanodes, "hdds.datanode.use.datanode.hostname": "true"}
+        super().__init__(dataclasses.replace(options, ha=False, default_timers=is_virtual()), datanodes, settings)
         table.write_text("".join(f"{self.host(name)}\t{self.rack(name)}\n" for name in self.datanodes))
         for name in self.datanodes:
             self.configure(name, {"hdds.datanode.dir": ",".join(str(self.root / "data" / name / f"disk{number}") for number in (1, 2))})

@@ -20,11 +20,11 @@ S3_PAGES = 19878
 
 
 class Served(Machines):
-    BASE_SETTINGS = {"ozonide.nbd.address": "0.0.0.0"}
+    SHORT_TIMERS = {}
 
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object]) -> None:
         self.network = network
-        super().__init__(options, len(DATANODES), settings | {"hdds.scm.safemode.min.datanode": len(DATANODES)})
+        super().__init__(options, len(DATANODES), settings | {"ozonide.nbd.address": "0.0.0.0", "hdds.scm.safemode.min.datanode": len(DATANODES)})
 
     def host(self, name: str) -> str:
         return self.network.addresses[name if name in DATANODES else MASTER]

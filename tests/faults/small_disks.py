@@ -19,6 +19,7 @@ from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
 from tests.harness.process import run
 from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, FAST_DELETION
+from tests.lockstep.control import is_virtual
 
 MB = 1 << 20
 MIXED = [10_000, 10_000, 200_000, 200_000]
@@ -26,12 +27,14 @@ MANAGERS = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
 CLIENTS = 4
 # A write to a full cluster waits for space. After this time, the client asks `status` why.
 PUT_SECONDS = 4
-SETTINGS = DEFAULT_NODE_TIMEOUTS | FAST_DELETION
+PAUSE_SECONDS = 0.2 if is_virtual() else 0.05
 
 
 class SmallDisks(Machines):
+    SHORT_TIMERS = Machines.SHORT_TIMERS | DEFAULT_NODE_TIMEOUTS | FAST_DELETION
+
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
-        super().__init__(options, datanodes, SETTINGS | settings)
+        super().__init__(options, datanodes, settings)
         self.objects = Objects(self)
         self.random = random.Random(options.seed)
         self.sizes: dict[str, int] = {}
@@ -43,6 +46,8 @@ class SmallDisks(Machines):
         self.begin(len(self.datanodes))
         self.await_registration(*self.datanodes)
         self.objects.start_gateway()
+        # Datanodes create their reserves after a second, in which virtual clients could fill a whole disk.
+        time.sleep(2)
         if bucket_options:
             self.admin.run("sh", "bucket", "set-replication-config", *bucket_options, f"/s3v{S3_BUCKET}")
 
@@ -133,7 +138,7 @@ class SmallDisks(Machines):
             while (began := time.monotonic()) < end:
                 assert self.put(size, self.options.patience), self.last_error
                 slowest = max(slowest, time.monotonic() - began)
-                time.sleep(0.05)
+                time.sleep(PAUSE_SECONDS)
             return slowest
 
         with concurrent.futures.ThreadPoolExecutor(len(sizes)) as pool:

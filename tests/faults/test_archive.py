@@ -7,16 +7,18 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from tests.faults.reply_dropper import ReplyDropper
 from tests.harness import manual
-from tests.harness.archives import BUSY, KEYS_FILE, PAGE, await_complete, new_key
+from tests.harness.archives import KEYS_FILE, PAGE, await_complete, new_key
 from tests.harness.configuration import read_site
 from tests.harness.machines import BUCKET
 from tests.harness.restorable import Restorable, restorable
-from tests.harness.settings import FAST_ARCHIVE_CHECKS, NO_ARCHIVE
+from tests.harness.settings import FAST_ARCHIVE_CHECKS, FREQUENT_ARCHIVE_CHECKPOINTS, MINUTE, NO_ARCHIVE
 
-WINDOW = {"ozonide.om.archive.window": "10m"}
-SHORT_WINDOW_SECONDS = 20
+WINDOW = {"ozonide.om.archive.window": "1d"}
+SHORT_WINDOW_SECONDS = 3 * MINUTE
 
 
 def moment() -> str:
@@ -31,9 +33,10 @@ def failure_of(cluster: Restorable, name: str, *words: object) -> str:
         return str(error)
 
 
+@pytest.mark.virtual
 def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     """Deleted keys are read from an earlier state; then the namespace goes back, forward again, and through a total loss."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | WINDOW)
+    cluster = restorable(clusters, settings=WINDOW)
     await_complete(cluster)
     keys = {f"key{number}": cluster.put(f"key{number}", 300_000) for number in range(5)}
     before = moment()
@@ -75,9 +78,10 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     assert "has freed the blocks" in error, f"after a rebuild, {error}"
 
 
+@pytest.mark.virtual
 def test_keys_copied_from_an_earlier_state_keep_their_permissions(clusters):
     """The manual's copy from an inspected state brings back owners, groups and modes."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | WINDOW)
+    cluster = restorable(clusters, settings=WINDOW)
     await_complete(cluster)
     run, top = cluster.admin.run, f"{BUCKET}/dir"
     run("sh", "bucket", "permissions", "enable", BUCKET)
@@ -100,9 +104,10 @@ def test_keys_copied_from_an_earlier_state_keep_their_permissions(clusters):
     cluster.verify(keys)
 
 
+@pytest.mark.virtual
 def test_a_restored_om_may_start_after_the_window(clusters):
     """The window ends between a restore and the start of its OM. Later the archive is disabled, and a restore says so."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | {"ozonide.om.archive.window": f"{SHORT_WINDOW_SECONDS}s"})
+    cluster = restorable(clusters, settings={"ozonide.om.archive.window": f"{SHORT_WINDOW_SECONDS}s"})
     await_complete(cluster)
     keys = {"key": cluster.put("key", 300_000)}
     cluster.close_containers()
@@ -124,9 +129,10 @@ def test_a_restored_om_may_start_after_the_window(clusters):
     cluster.until("a restore is rejected", lambda: "was disabled" in failure_of(cluster, "om1", *restore, "--dry-run"))
 
 
+@pytest.mark.virtual
 def test_changes_of_the_key_file_keep_the_window(clusters):
     """The key file is added, replaced by a wrong one, and repaired. Status says what can be restored, and the deleted key comes back."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | WINDOW)
+    cluster = restorable(clusters, settings=WINDOW)
     await_complete(cluster)
     keys = {"key": cluster.put("key", 300_000)}
     restore = ("repair", "restore", "--from-datanodes", "--om", "--at")
@@ -167,12 +173,12 @@ def test_changes_of_the_key_file_keep_the_window(clusters):
 
 def test_a_rebuild_rejects_wrong_input_and_can_be_repeated(clusters):
     """A rebuild names a wrong cluster id, absent datanodes and a wrong key; killed at any moment, it can be repeated."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | new_key(clusters.root))
+    cluster = restorable(clusters, settings=new_key(clusters.root))
     keys = {"very-secret-name": cluster.put("very-secret-name", 1_000)}
     cluster.offline("om1", "admin", "archive", "test")
     assert not any(b"very-secret" in file.read_bytes() for file in cluster.stored_files()), "a name is stored in the clear"
     cluster.wipe_managers()
-    rebuild = [*cluster.as_scm("scm1"), "repair", "rebuild", "--wait", "8s", "--clusterid", cluster.cluster_id()]
+    rebuild = [*cluster.as_scm("scm1"), "repair", "rebuild", "--clusterid", cluster.cluster_id()]
 
     def expect(text: str, *words: object) -> None:
         error = failure_of(cluster, "om1", *words)
@@ -195,14 +201,15 @@ def test_a_rebuild_rejects_wrong_input_and_can_be_repeated(clusters):
     cluster.verify(keys)
 
 
+@pytest.mark.virtual
 def test_the_archive_continues_across_restarts(clusters):
     """An idle OM writes nothing; its stream continues across a restart and a crash, and across a new SCM; a key is rotated."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | new_key(clusters.root))
+    cluster = restorable(clusters, settings=new_key(clusters.root))
     keys = {"key": cluster.put("key", 1_000)}
     await_complete(cluster)
     cluster.let_deletions_run()
     written = cluster.om_metric("archive_metrics_written_bytes")
-    time.sleep(6)
+    time.sleep(3 * MINUTE)
     assert cluster.om_metric("archive_metrics_written_bytes") == written, "an idle OM has written to the archive"
     for end in ("stop", "kill"):
         keys[end] = cluster.put(end, 1_000)
@@ -226,7 +233,7 @@ def test_the_archive_continues_across_restarts(clusters):
 
 def test_churn_keeps_the_archive_bounded(clusters, note):
     """The same keys are written and deleted again and again. The archive's space stays bounded."""
-    cluster = restorable(clusters, settings=BUSY)
+    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | FREQUENT_ARCHIVE_CHECKPOINTS)
     volume, bucket = BUCKET.split("/")[1:]
     sizes = []
     while cluster.om_metric("archive_metrics_checkpoints") < 20:
@@ -243,9 +250,10 @@ def test_churn_keeps_the_archive_bounded(clusters, note):
     note(f"{written / 1e6:.1f} MB written, at most {max(sizes) / 1e6:.1f} MB stored, {stored() / 1e6:.1f} MB in the end")
 
 
+@pytest.mark.virtual
 def test_the_archive_catches_up_after_an_outage(clusters):
     """Without datanodes, clients change the namespace, nothing is freed, and status says why; a suspension ends by itself."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS)
+    cluster = restorable(clusters)
     keys = {name: cluster.put(name, 1_000) for name in ("kept", "deleted")}
     await_complete(cluster)
     assert cluster.admin.attempt("admin", "archive", "suspend").returncode, "a working archive was suspended"
@@ -258,6 +266,7 @@ def test_the_archive_catches_up_after_an_outage(clusters):
     cluster.until(
         "status shows the failure", lambda: any("archive suspend" in found["advice"] for found in cluster.status()["problems"]), cluster.status
     )
+    time.sleep(2 * MINUTE)
     assert not has_freed(), "blocks were freed that the archive refers to"
     cluster.admin.run("admin", "archive", "suspend")
     cluster.until("blocks are freed", has_freed)
@@ -269,9 +278,10 @@ def test_the_archive_catches_up_after_an_outage(clusters):
     cluster.verify({"kept": keys["kept"]})
 
 
+@pytest.mark.virtual
 def test_a_rebuild_spares_another_om_service(clusters):
     """Another OM service has no archive, and is down while SCM is rebuilt, released and reclaimed. It loses nothing."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | {"ozone.om.open.key.expire.threshold": "3s"})
+    cluster = restorable(clusters)
     second, site = cluster.spare_om(), read_site(cluster.root / "conf/om2")
     own = {f"ozone.om.{key}.second.om2": site[f"ozone.om.{key}"] for key in ("address", "http-address", "grpc.port", "ratis.port")}
     own |= {"ozone.om.service.ids": "second", "ozone.om.nodes.second": "om2", "ozone.om.node.id": "om2"}
@@ -287,7 +297,7 @@ def test_a_rebuild_spares_another_om_service(clusters):
     cluster.lose_everything()
     cluster.release()
     cluster.close_containers()
-    time.sleep(4)
+    time.sleep(MINUTE)
     reclaimed = cluster.fsck("--reclaim")["summary"]
     assert not reclaimed["reclaimedBlocks"] and reclaimed["foreignContainers"], f"the first service took the containers: {reclaimed}"
     cluster.let_deletions_run()
@@ -295,9 +305,10 @@ def test_a_rebuild_spares_another_om_service(clusters):
     cluster.verify({"key": data}, second)
 
 
+@pytest.mark.virtual
 def test_the_retry_cache_survives_a_rebuild(clusters):
     """A rename is applied, and all OMs and SCMs are lost before its client has the reply. The retry gets that reply."""
-    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS)
+    cluster = restorable(clusters)
     relay = clusters.enter_context(ReplyDropper(cluster.om, b"renamed"))
     cluster.put("key", 1_000)
     command = [cluster.binary, *cluster.config("client"), "sh", "key", "rename", f"o3://{relay.address}{BUCKET}", "key", "renamed"]

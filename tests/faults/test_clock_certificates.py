@@ -1,15 +1,19 @@
-"""A wrong clock on the machine of SCM's leader misdates no certificate. Needs root and gcc."""
+"""A wrong clock on the machine of SCM's leader misdates no certificate. Needs root."""
 
 import os
 import ssl
 import subprocess
 import time
 
+import pytest
+
 from tests.faults.clocked import COMPARISON_SECONDS, YEAR, Clocked
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.machines import BUCKET
 from tests.harness.operated import SECURE
+
+pytestmark = pytest.mark.virtual
 
 
 def test_a_datanode_beside_a_leader_with_a_wrong_clock_gets_a_valid_certificate(clusters: Clusters) -> None:

@@ -1,4 +1,4 @@
-"""What was dated while a lone clock was ahead does no harm after the correction. Needs root and gcc."""
+"""What was dated while a lone clock was ahead does no harm after the correction. Needs root."""
 
 import datetime
 import re
@@ -11,7 +11,8 @@ from tests.faults.clocked import DAY, YEAR, Clocked
 from tests.harness.archives import await_complete
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET
-from tests.harness.preload import preloading
+
+pytestmark = pytest.mark.virtual
 
 # More than two rounds of the trash emptier.
 EMPTIER_SECONDS = 8
@@ -25,7 +26,7 @@ def lone_machine(clusters: Clusters, om_settings: dict[str, object]) -> Clocked:
 
 
 def run_on(cluster: Clocked, machine: str, *words: str) -> str:
-    command = [*preloading(machine, cluster.clock), cluster.binary, *cluster.config("om1"), *words]
+    command = [*cluster.clock.prefix(machine), cluster.binary, *cluster.config("om1"), *words]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=cluster.options.patience, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout

@@ -1,9 +1,13 @@
-"""One wrong clock deletes, unlocks and frees nothing early, neither at once nor after its correction. Needs root and gcc."""
+"""One wrong clock deletes, unlocks and frees nothing early, neither at once nor after its correction. Needs root."""
 
 import time
 
-from tests.faults.clocked import COMPARISON_SECONDS, DAY, YEAR, Clocked, Perishables, clocked
+import pytest
+
+from tests.faults.clocked import COMPARISON_SECONDS, DAY, EXPIRY_SECONDS, YEAR, Clocked, Perishables, clocked
 from tests.harness.clusters import Clusters
+
+pytestmark = pytest.mark.virtual
 
 DATE_ERROR_SECONDS_MAX = 60
 
@@ -12,12 +16,12 @@ def endure(cluster: Clocked, data: Perishables, machine: str, error_seconds: int
     """The cluster goes on by the right time, during the fault and after it."""
     print(f"the clock of {machine} is off by {error_seconds} s")
     cluster.clock.jump(machine, error_seconds)
-    compared = time.monotonic() + COMPARISON_SECONDS
     ahead = data.add()
-    time.sleep(max(0, compared - time.monotonic()))
+    time.sleep(EXPIRY_SECONDS)
     data.await_expiry()
     data.verify()
     cluster.clock.jump(machine, 0)
+    time.sleep(EXPIRY_SECONDS)
     data.await_expiry()
     data.verify()
     assert abs(ahead) < DATE_ERROR_SECONDS_MAX, "an object was dated by the wrong clock"
@@ -61,8 +65,7 @@ def test_the_first_write_after_a_pause_gets_its_whole_retention(clusters: Cluste
 def test_of_two_machines_the_one_that_was_paused_does_not_backdate(clusters: Clusters) -> None:
     """Its clock and its uptime have both stood still, so it sees those of the other leap."""
     cluster, data = clocked(clusters, {"a": ["om1", "scm1", "s3g"], "b": ["dn1", "dn2", "dn3"]})
-    cluster.extra_uptime["b"] = YEAR
-    cluster.restart("b", YEAR, reboots=False)
+    cluster.restart("b", YEAR, reboots=False, extra_uptime=YEAR)
     cluster.await_registration(*cluster.datanodes)
     time.sleep(2 * COMPARISON_SECONDS)
     version = data.s3("PUT", "/vault/record", b"data")[0]["x-amz-version-id"]
@@ -76,7 +79,7 @@ def test_a_lone_machine_suspends_expiry_until_its_clock_is_corrected_or_accepted
     cluster, data = clocked(clusters, {"a": ["om1", "scm1", "dn1", "dn2", "dn3", "s3g"]})
 
     def verify_suspension() -> None:
-        time.sleep(COMPARISON_SECONDS)
+        time.sleep(EXPIRY_SECONDS)
         data.verify()
         cluster.await_suspended(2)
 

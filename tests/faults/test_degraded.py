@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.faults.timeouts import SHORT_TIMEOUTS
 from tests.harness import manual
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, Deployed, deployed
@@ -16,6 +15,8 @@ from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Wo
 
 pytestmark = pytest.mark.hosts
 
+# The datanode is stale after five minutes, and dead after ten.
+OUTAGE_SECONDS = 15 * 60
 # So often during the outage, the open containers are closed, and the writers need new ones.
 CLOSINGS = 3
 WARNING = "two replicas"
@@ -61,25 +62,18 @@ def require_equal_replicas(cluster: Deployed) -> int:
     return cluster.until("each container has three equal replicas", count_if_equal, cluster.replica_states)
 
 
-@pytest.mark.parametrize(
-    ("settings", "seconds", "restarted"),
-    [
-        pytest.param(SHORT_TIMEOUTS, 45, (), id="short-timeouts"),
-        pytest.param(SHORT_TIMEOUTS, 45, ("scm1", "scm2", "dn1", "dn2"), id="survivors-restart"),
-        pytest.param({}, 15 * 60, (), id="default-timeouts"),
-    ],
-)
-def test_no_request_fails_while_a_machine_is_away(clusters, settings, seconds, restarted, note):
+@pytest.mark.parametrize("restarted", [(), ("scm1", "scm2", "dn1", "dn2")], ids=["survivors-stay", "survivors-restart"])
+def test_no_request_fails_while_a_machine_is_away(clusters, restarted, note):
     """The daemons in `restarted` are killed and started meanwhile. Afterwards all replicas are equal."""
     step = "before"
-    cluster = deployed(clusters, settings)
-    cluster.options = dataclasses.replace(cluster.options, patience=max(clusters.options.patience, seconds))
+    cluster = deployed(clusters)
+    cluster.options = dataclasses.replace(cluster.options, patience=max(clusters.options.patience, OUTAGE_SECONDS))
     cluster.start_with_objects(secure=False)
     with traffic(cluster, lambda: step) as workers:
         step = "away"
         cluster.network.set_silent("m3", True)
         for _ in range(CLOSINGS):
-            time.sleep(seconds / CLOSINGS)
+            time.sleep(OUTAGE_SECONDS / CLOSINGS)
             cluster.admin.close_containers(with_archive=True)
         cluster.objects.put(SIZES)
         cluster.await_problem(WARNING)

@@ -95,7 +95,7 @@ def test_reconstruction_works_with_tls_and_tokens(clusters, note):
 class Mixed(Machines):
     """The daemons named in `java` are those of Java Ozone."""
 
-    BASE_SETTINGS = Machines.BASE_SETTINGS | WITH_JAVA_DAEMONS
+    SHORT_TIMERS = Machines.SHORT_TIMERS | WITH_JAVA_DAEMONS
     java: tuple[str, ...] = ()
 
     def program(self, name: str) -> pathlib.Path | str:

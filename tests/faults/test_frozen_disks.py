@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import pathlib
 from collections.abc import Iterator
 
 import pytest
@@ -12,7 +11,6 @@ from tests.faults.small_disks import MANAGERS, MB, MIXED, SmallDisks, of_datanod
 from tests.harness import logs
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import seconds_of
-from tests.harness.process import run
 
 pytestmark = pytest.mark.usefixtures("private_namespaces")
 
@@ -25,18 +23,13 @@ def pipeline_leader(cluster: SmallDisks) -> str:
     return next(name for name, node in cluster.admin.datanodes().items() if node["id"] in leader)
 
 
-@contextlib.contextmanager
-def frozen(disk: pathlib.Path) -> Iterator[None]:
-    assert disk.is_mount(), f"{disk} is not a file system of this test"
-    try:
-        run("fsfreeze", "--freeze", disk)
-        yield
-    finally:
-        run("fsfreeze", "--unfreeze", disk, check=False)
+def frozen(cluster: SmallDisks, name: str) -> contextlib.AbstractContextManager[None]:
+    return cluster.disks.frozen(name)
 
 
 @contextlib.contextmanager
-def gone(disk: pathlib.Path) -> Iterator[None]:
+def gone(cluster: SmallDisks, name: str) -> Iterator[None]:
+    disk = cluster.disks.points[name]
     (disk / "hdds").rename(disk / "away")
     (disk / "hdds").touch()
     yield
@@ -44,6 +37,7 @@ def gone(disk: pathlib.Path) -> Iterator[None]:
     (disk / "away").rename(disk / "hdds")
 
 
+@pytest.mark.virtual
 def test_leaders_with_frozen_disks_are_replaced(clusters, note):
     """The disk of the leading OM freezes, and then that of the leading SCM. Writes that need new containers go on."""
     cluster = small_disks(clusters, MANAGERS, 256 * MB, ha=True)
@@ -51,7 +45,7 @@ def test_leaders_with_frozen_disks_are_replaced(clusters, note):
     slowest = {}
     for name in sorted(cluster.leaders()):
         cluster.admin.close_containers()
-        with frozen(cluster.disks.points[name]):
+        with frozen(cluster, name):
             slowest[name] = round(cluster.slowest_write([MB, MB], 10), 1)
             assert name not in cluster.leaders(), f"{name} still leads"
     note(f"the slowest writes in seconds: {slowest}; {cluster.verify()}")
@@ -72,7 +66,7 @@ def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, 
     cluster.slowest_write(MIXED, 2)
     leader = pipeline_leader(cluster)
     cluster.expect_errors(*(f"^{leader}: .*{error}" for error in errors))
-    with fault(cluster.disks.points[leader + directory]):
+    with fault(cluster, leader + directory):
         slowest = cluster.slowest_write(MIXED, 8)
     after = cluster.slowest_write(MIXED, 8)
     times = f"the slowest write took {slowest:.1f} s, and {after:.1f} s when the disk was back"
@@ -80,6 +74,7 @@ def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, 
     note(f"{times}; {cluster.verify()}")
 
 
+@pytest.mark.virtual
 def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
     """Erasure-coded writes need every datanode of a block group. They avoid a frozen disk, and `status` reports when too few are left."""
     disks = of_datanodes("/hdds", 6)
@@ -89,12 +84,12 @@ def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
     (sample := cluster.root / "sample").write_bytes(cluster.random.randbytes(4 * MB))
     groups = (row["nodes"] for row in cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN") if len(row["nodes"]) == 5)
     first, second, *_ = map(cluster.admin.name, next(groups))
-    with frozen(cluster.disks.points[f"{first}/hdds"]):
+    with frozen(cluster, f"{first}/hdds"):
         noticing = cluster.slowest_write([4 * MB], 15)
         # Each command is a new client, which knows nothing of the disk.
         later = max(seconds_of(lambda: cluster.admin.run("sh", "key", "put", f"/s3v{S3_BUCKET}/new", sample)) for _ in range(10))
         assert later <= WRITE_SECONDS_MAX, f"a write took {later:.1f} s"
-        with frozen(cluster.disks.points[f"{second}/hdds"]):
+        with frozen(cluster, f"{second}/hdds"):
             cluster.until("status reports it", lambda: not cluster.put(4 * MB) and "no writable pipeline for" in cluster.problems(), cluster.problems)
     cluster.until("writes resume", lambda: cluster.put(4 * MB), cluster.describe)
     note(f"the slowest write took {noticing:.1f} s, and later {later:.1f} s; {cluster.verify()}")

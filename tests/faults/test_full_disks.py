@@ -5,7 +5,7 @@ import pytest
 from tests.faults.erasure_coded import EC
 from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, of_datanodes, small_disks
 from tests.harness.process import run
-from tests.harness.settings import FAST_ARCHIVE_CHECKS, RESERVING_ON_SMALL_DISKS
+from tests.harness.settings import RESERVING_ON_SMALL_DISKS
 
 pytestmark = pytest.mark.usefixtures("private_namespaces")
 
@@ -86,14 +86,13 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
     cluster.start_missing()
 
 
+@pytest.mark.virtual
 def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
     """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
     disks = of_datanodes("/hdds")
-    # The free space that a disk keeps is a share of its size. On a smaller one, the writes in flight would take it and the reserve.
-    cluster = small_disks(clusters, disks, 2048 * MB, settings=FAST_ARCHIVE_CHECKS)
-    cluster.leave_free(256 * MB)
+    cluster = small_disks(clusters, disks, DISK_BYTES)
     cluster.serve()
-    stored = [cluster.fill(LARGE, 128 * MB)]
+    stored = [cluster.fill(LARGE, DISK_BYTES / 2)]
     for pipeline in cluster.admin.pipelines("OPEN"):
         cluster.admin.run("admin", "pipeline", "close", pipeline)
     cluster.down("om1")

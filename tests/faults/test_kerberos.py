@@ -9,7 +9,7 @@ from tests.faults.realms import LOAD_BALANCER, kerberized
 from tests.harness.deployed import GATEWAY, HTTP_PORTS
 from tests.harness.machines import BUCKET
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 AUTHORIZER = "ozone.acl.authorizer.class"
 

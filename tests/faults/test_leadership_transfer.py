@@ -2,10 +2,15 @@
 
 import concurrent.futures
 import statistics
+import time
+
+import pytest
 
 from tests.faults.local_run import LocalRun
 from tests.harness.machines import BUCKET
 from tests.harness.operated import seconds_of
+
+pytestmark = pytest.mark.virtual
 
 PUT_SECONDS_MAX = 5
 
@@ -41,6 +46,7 @@ def test_a_transfer_to_a_stopped_follower_fails_while_puts_go_on(clusters, note)
         transfer = pool.submit(cluster.admin.attempt, "admin", "om", "transfer", "-n", follower)
         while not transfer.done():
             slowest = max(slowest, seconds_of(cluster.put))
+            time.sleep(0.2)
     assert f"{follower}: it is down" in transfer.result().stderr
     assert slowest <= PUT_SECONDS_MAX
     cluster.control("start", follower)

@@ -12,7 +12,7 @@ from tests.harness.disks import mounted
 from tests.harness.machines import BUCKET
 from tests.harness.process import run
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 
 def test_pipelines_are_replaced_for_as_long_as_the_disk_takes_writes(clusters: Clusters) -> None:
@@ -27,5 +27,5 @@ def test_pipelines_are_replaced_for_as_long_as_the_disk_takes_writes(clusters: C
     time.sleep(4)
     for pipeline in cluster.admin.query("pipeline", "list", "--json"):
         cluster.admin.run("admin", "pipeline", "close", pipeline["id"]["id"])
-    run("timeout", 20, cluster.binary, "--config", cluster.conf, "fs", "-put", file, BUCKET)
+    run(cluster.binary, "--config", cluster.conf, "fs", "-put", file, BUCKET, seconds=20)
     assert cluster.admin.run("fs", "-cat", f"{BUCKET}/file") == "data"

@@ -1,7 +1,7 @@
 """A datanode, a rack, a disk or a single bit is lost for good under load. Every container gets three replicas again, in two racks if there are several.
 
 The notes have the time that this took, the bytes that were copied, and the p99 latency of a key of 300 KB before and meanwhile.
-A datanode counts as dead after 10 s.
+In real time, a datanode counts as dead after 10 s.
 """
 
 import contextlib
@@ -16,10 +16,11 @@ import pytest
 from tests.faults.racks import KEY_BYTES, Racks
 from tests.harness import logs
 from tests.harness.clusters import Clusters
+from tests.harness.settings import FREQUENT_DATA_SCANS
+from tests.lockstep.control import is_virtual
 
-REPAIR_SECONDS_MAX = 900
-# Before this, SCM may not know of a loss.
-DEAD_SECONDS = 11
+# A datanode is dead after ten minutes, and the replication manager runs every five.
+REPAIR_SECONDS_MAX = 1200
 
 
 def p99(report: str) -> str:
@@ -67,13 +68,14 @@ class Repairs:
     def await_three_replicas(self) -> None:
         def are_replicated() -> bool:
             ids, found = self.cluster.filled, self.cluster.directories()
-            return time.monotonic() - self.began > DEAD_SECONDS and all(len(found[id]) >= 3 for id in ids) and not self.cluster.unhealthy(ids)
+            return all(len(found[id]) >= 3 for id in ids) and not self.cluster.unhealthy(ids)
 
         self.until("every container has three replicas", are_replicated)
 
     def lose(self, *names: str) -> None:
         with self.measured(f"loss of {' '.join(names)}"):
             self.cluster.crash(*names)
+            self.until("SCM knows of the loss", lambda: not self.cluster.in_service().keys() & names)
             self.await_three_replicas()
 
 
@@ -87,6 +89,7 @@ def test_a_lost_datanode_is_re_replicated(repairs):
     repairs.lose(repairs.random.choice(cluster.holders()))
 
 
+@pytest.mark.virtual
 def test_a_lost_rack_is_re_replicated(repairs):
     cluster = repairs.start(datanodes=6, racks=3)
     holders = cluster.holders()
@@ -105,7 +108,7 @@ def test_a_lost_disk_is_re_replicated(repairs):
 
 
 def test_a_replica_with_a_bit_error_is_repaired(repairs):
-    cluster = repairs.start()
+    cluster = repairs.start(settings=FREQUENT_DATA_SCANS if is_virtual() else {})
     name = repairs.random.choice(cluster.holders())
     cluster.expect_errors(*(f"^{name}: .*{error}" for error in logs.CORRUPT_BLOCK))
     blocks = sorted((cluster.root / "data" / name / "disk1").rglob("*.block"))

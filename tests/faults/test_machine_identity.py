@@ -56,6 +56,7 @@ def await_final_rejection(cluster: Deployed, name: str) -> None:
     cluster.until(f"{name} is rejected", lambda: "as a duplicate" in cluster.readiness(name)["reason"], seconds=SECONDS_MAX)
 
 
+@pytest.mark.virtual
 def test_a_clone_stays_out_through_restarts_of_its_original_and_of_the_scms(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = cloned(deployed(clusters))
     pipelines = cluster.admin.pipelines("OPEN").keys()
@@ -74,6 +75,7 @@ def test_a_clone_stays_out_through_restarts_of_its_original_and_of_the_scms(clus
     note(cluster.verify())
 
 
+@pytest.mark.virtual
 def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = cloned(deployed(clusters))
     cluster.up(CLONE, ORIGINAL)
@@ -84,6 +86,7 @@ def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, no
     note(f"{rejected} is rejected; {cluster.objects.verify()}")
 
 
+@pytest.mark.virtual
 def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = cloned(deployed(clusters))
     cluster.expect_errors("rejected this one as a duplicate")

@@ -1,6 +1,6 @@
 """Breaks a secure cluster of three Ozone Managers and three SCMs, and repairs it with the commands of docs/recover/recovery.md.
 
-The daemons share this host and have short timings, unless --hosts is given.
+The daemons share this host, unless --hosts is given.
 A test passes if every object that can have survived reads back, `ozone admin fsck` agrees, and `ozone admin status` is clean.
 """
 
@@ -20,6 +20,8 @@ from tests.harness.disks import DISK_BYTES
 from tests.harness.machines import BUCKET
 from tests.harness.operated import KINDS, SHUTDOWN_SECONDS_MAX, SIZES, Operated
 
+pytestmark = pytest.mark.virtual
+
 # The defaults of ozone.scm.dead.node.interval and hdds.scm.wait.time.after.safemode.exit.
 DEAD_NODE_SECONDS = 600
 AFTER_SAFE_MODE_SECONDS = 300
@@ -38,9 +40,8 @@ def cluster(unstarted: Operated) -> Operated:
 
 
 def allow_default_timer(cluster: Operated, seconds: int) -> None:
-    """With default timings, a step of the test waits this long for a timer."""
-    if cluster.options.on_hosts:
-        cluster.options = dataclasses.replace(cluster.options, patience=cluster.options.patience + seconds)
+    """A step of the test waits this long for a timer."""
+    cluster.options = dataclasses.replace(cluster.options, patience=cluster.options.patience + seconds)
 
 
 def start_as_new(cluster: Operated, *names: str) -> None:
@@ -120,12 +121,6 @@ def test_all_lost_oms_are_restored_from_a_backup(cluster, note):
     deleted = max(saved, key=lambda name: int(name.rsplit("-", 1)[1]))
     cluster.write_to_new_containers()
     cluster.admin.run("admin", "recovery", "unprotect", "--all")
-    if not cluster.options.on_hosts:
-        for name in cluster.datanodes:
-            cluster.configure(name, {"hdds.datanode.block.deleting.service.interval": "1s"})
-        for name in cluster.managers:
-            cluster.configure(name, {"ozone.block.deleting.service.interval": "1s", "hdds.scm.block.deleting.service.interval": "1s"})
-        cluster.restart(*cluster.managers, *cluster.datanodes)
     cluster.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/{deleted}")
     cluster.until("its block is pending deletion", lambda: cluster.fsck()["summary"]["pendingDeletionBlocks"])
     cluster.until("its block is deleted", lambda: not cluster.fsck()["summary"]["pendingDeletionBlocks"])

@@ -5,25 +5,29 @@ import threading
 import time
 import urllib.request
 
+import pytest
+
 from tests.harness.configuration import read_site
 from tests.harness.machines import BUCKET
 from tests.harness.objects import Objects
 from tests.harness.ports import HOST, free_ports
 from tests.harness.restorable import DELETION_SECONDS, ONE, restorable
+from tests.harness.settings import MINUTE, SHORT_CONVERSION_GRACE, SHORT_LIFECYCLE_DAY
 
 LIFECYCLE = b"<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status><Filter/><Expiration><Days>4</Days></Expiration></Rule></LifecycleConfiguration>"
 
 
+@pytest.mark.virtual
 def test_a_restored_lifecycle_rule_waits_for_the_release(clusters, note):
     """A rule that was deleted after the backup expires nothing until the hold is released."""
-    cluster = restorable(clusters)
+    cluster = restorable(clusters, settings=SHORT_LIFECYCLE_DAY)
     objects = Objects(cluster)
     objects.start_gateway()
     objects.put_s3(1000)
     objects.s3("PUT", "?lifecycle", LIFECYCLE)
     backup = cluster.back_up("backup")
     cluster.down("om1")
-    time.sleep(10)
+    time.sleep(5 * MINUTE)
     cluster.offline("om1", "repair", "restore", backup, "--om")
     cluster.up("om1")
     cluster.await_hold()
@@ -34,6 +38,7 @@ def test_a_restored_lifecycle_rule_waits_for_the_release(clusters, note):
     note(read)
 
 
+@pytest.mark.virtual
 def test_a_restore_cancels_queued_deletions(clusters, note):
     """Keys whose blocks SCM had queued in open containers are back after a restore, and stay."""
     cluster = restorable(clusters, settings={"ozonide.scm.container.close.deleted.share": 0})
@@ -54,6 +59,7 @@ def test_a_restore_cancels_queued_deletions(clusters, note):
     note(released.strip())
 
 
+@pytest.mark.virtual
 def test_a_protected_backup_undoes_a_mass_deletion(clusters):
     """A protected backup undoes a deletion in closed containers; status, a metric and the test know of it."""
     cluster = restorable(clusters)
@@ -78,6 +84,7 @@ def test_a_protected_backup_undoes_a_mass_deletion(clusters):
     assert tested.returncode == 1 and tested.stdout.count("MISSING /") == len(saved), tested.stdout + tested.stderr
 
 
+@pytest.mark.virtual
 def test_a_trial_restore_costs_the_running_service_no_block(clusters):
     """An OM that is restored beside the running one, with or without --inspect, costs it no block."""
     cluster = restorable(clusters)
@@ -119,7 +126,7 @@ def test_a_trial_restore_costs_the_running_service_no_block(clusters):
 
 def test_keys_converted_after_a_backup_are_restored(clusters):
     """Keys that were converted after an unprotected backup are readable after its restore; the next backup frees their old blocks."""
-    cluster = restorable(clusters, 5)
+    cluster = restorable(clusters, 5, SHORT_CONVERSION_GRACE)
 
     def convert() -> None:
         cluster.admin.run("sh", "bucket", "convert", BUCKET, "--type", "EC", "--replication", "rs-3-2-1024k", "--wait")

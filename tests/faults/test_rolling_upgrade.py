@@ -1,6 +1,10 @@
 """The rolling upgrade of docs/operate/upgrade.md, from the release that --previous names."""
 
+import pytest
+
 from tests.harness.upgrade import Upgrade
+
+pytestmark = pytest.mark.virtual
 
 
 def test_upgrade_rollback_and_finalization_fail_no_request(clusters, previous, pytestconfig, note):

@@ -1,4 +1,4 @@
-"""Drops all packets of one machine of five, under load through S3, ofs:// and hdfs://, and measures the requests. Needs root and an idle machine.
+"""Drops all packets of one machine of five, under load through S3, ofs:// and hdfs://, and measures the requests. Needs root.
 
 A test fails if a request fails, or takes longer than docs/operate/failures.md promises. The Java client's times are only reported.
 """
@@ -7,13 +7,14 @@ import time
 
 import pytest
 
-from tests.faults.timed_load import MACHINES, PHASES, loaded, s3_client, started
+from tests.faults.timed_load import MACHINES, PHASES, REQUIREMENTS, loaded, s3_client, started
 from tests.harness import hosts, latency
 from tests.harness.operated import seconds_of
 
 pytestmark = pytest.mark.hosts
 
 
+@pytest.mark.virtual(requirements=REQUIREMENTS)
 def test_silent_leaders_delay_no_request_too_long(clusters):
     """The leader of a pipeline falls silent, then that of the OMs, then that of the SCMs."""
     with loaded(clusters) as load:
@@ -68,10 +69,10 @@ def test_writes_leave_a_leader_that_clients_cannot_reach(clusters, note):
     with loaded(clusters) as load:
         network, roles = load.five.network, load.five.roles()
         machine = min(MACHINES, key=lambda machine: ("pipeline" not in roles[machine], "OM" in roles[machine], len(roles[machine])))
-        network.run(machine, "ip", "route", "add", "blackhole", network.addresses[hosts.CLIENT])
+        network.set_cut(machine, hosts.CLIENT, True)
         time.sleep(PHASES["after"])
         load.await_rounds(1)
         slowest = max(it.ended - it.began for worker in load.workers if worker.kind != "Java" for it in worker.requests)
         assert slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s"
-    network.run(machine, "ip", "route", "delete", "blackhole", network.addresses[hosts.CLIENT])
+    network.set_cut(machine, hosts.CLIENT, False)
     note(f"the slowest request took {slowest:.1f} s")

@@ -1,4 +1,4 @@
-"""A lone machine goes on after a long sleep or pause, which its timers do not count. Needs root and gcc."""
+"""A lone machine goes on after a long sleep or pause, which its timers do not count. Needs root."""
 
 import datetime
 import time
@@ -8,12 +8,13 @@ import pytest
 from tests.faults.clocked import DAY
 from tests.faults.local_run import READY, LocalRun
 from tests.faults.test_clock_corrections import lone_machine, run_on
-from tests.harness import hosts
 from tests.harness.archives import LOSS_SECONDS, await_complete
+from tests.harness.clocks import clocks
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET
-from tests.harness.preload import Clock, preloading
 from tests.harness.process import run
+
+pytestmark = pytest.mark.virtual
 
 # The daemons notice the new time, SCM generates a secret key, and the OM fetches it.
 WAKING_SECONDS = 5
@@ -22,19 +23,18 @@ WAKING_SECONDS = 5
 class Laptop(LocalRun):
     def __init__(self, clusters: Clusters) -> None:
         super().__init__(clusters.binary, clusters.root, {})
-        self.clock = Clock(self.root, ["local"])
-        self.clock.create()
+        self.clock = clocks(clusters, ["local"])
+        clusters.enter_context(self.clock.entered("local"))
 
     def launcher(self, name: str) -> list[str]:
-        return preloading(name, self.clock)
+        return self.clock.prefix(name)
 
     def fs(self, *words: object) -> str:
-        return run("timeout", 20, *self.launcher("local"), self.binary, "--config", self.conf, "fs", *words).stdout
+        return run(*self.launcher("local"), self.binary, "--config", self.conf, "fs", *words, seconds=20).stdout
 
 
 @pytest.mark.hosts
 def test_a_secure_cluster_serves_after_its_secret_key_has_expired_in_a_sleep(clusters: Clusters) -> None:
-    clusters.enter_context(hosts.private_namespaces(clusters.root))
     laptop, file = clusters.add(Laptop(clusters)), clusters.root / "file"
     laptop.wait_for("ozone local run", lambda: READY in laptop.log("local"), laptop.launch("--secure"))
     file.write_text("data")

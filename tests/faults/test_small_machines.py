@@ -9,13 +9,11 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.faults.small_disks import MB, PUT_SECONDS, SETTINGS, SmallDisks, of_datanodes, small_disks
+from tests.faults.small_disks import MB, PUT_SECONDS, SmallDisks, of_datanodes, small_disks
 from tests.harness import logs
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
-from tests.harness.process import run
-from tests.harness.settings import FAST_DELETION, FAST_FAILURE_DETECTION
 from tests.harness.traffic import LoadBalancer, S3Client, Worker
 
 GB = 10**9
@@ -29,8 +27,6 @@ BLOCK_BYTES_LEFT_MAX = 4 * MB
 # The first outage outlasts the stale interval. With the pauses, they take 15 minutes.
 OUTAGE_SECONDS = (390, 135, 135)
 PAUSE_SECONDS = 60
-# Only the intervals of deletions and reports are short.
-DEFAULT_SIZES = dict.fromkeys(SETTINGS | FAST_FAILURE_DETECTION) | FAST_DELETION | {"hdds.node.report.interval": "2s"}
 
 
 def abort_upload(address: str, sent_bytes: int) -> None:
@@ -42,7 +38,7 @@ def abort_upload(address: str, sent_bytes: int) -> None:
 
 
 def with_large_objects(clusters, disk_bytes: int) -> SmallDisks:
-    cluster = small_disks(clusters, of_datanodes(""), disk_bytes, settings=DEFAULT_SIZES)
+    cluster = small_disks(clusters, of_datanodes(""), disk_bytes)
     cluster.serve()
     assert all(cluster.put(size, cluster.options.patience) for size in [200_000] * 40 + [8 * MB] * 12), cluster.last_error
     return cluster
@@ -61,7 +57,9 @@ def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_up
     for name in large:
         assert cluster.request("DELETE", name, b"", cluster.options.patience), cluster.last_error
         del cluster.sizes[name]
-    cluster.until("the containers close", lambda: "OPEN" not in map(cluster.admin.containers().get, holders), cluster.admin.containers, 40)
+    cluster.until(
+        "the containers close", lambda: "OPEN" not in map(cluster.admin.containers().get, holders), cluster.admin.containers, RECLAIM_SECONDS_MAX
+    )
     # The OM's pool has blocks for five seconds.
     time.sleep(6)
     assert cluster.put(200_000, 5 * PUT_SECONDS), cluster.describe()
@@ -82,7 +80,7 @@ def test_a_disk_takes_writes_until_it_is_full(clusters):
 
 @pytest.mark.usefixtures("private_namespaces")
 def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachable(clusters):
-    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
     with contextlib.closing(http.client.HTTPConnection(cluster.objects.s3_address, timeout=60)) as connection:
@@ -102,7 +100,7 @@ def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachabl
 
 @pytest.mark.usefixtures("private_namespaces")
 def test_uploads_that_queue_for_a_slow_disk_do_not_overfill_it(clusters):
-    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
     assert all(cluster.put(200_000, cluster.options.patience) for _ in range(12)), cluster.last_error
@@ -115,9 +113,8 @@ def test_uploads_that_queue_for_a_slow_disk_do_not_overfill_it(clusters):
     # Datanodes measure their disks once a second.
     time.sleep(2)
     with contextlib.ExitStack() as frozen:
-        for point in cluster.disks.points.values():
-            run("fsfreeze", "--freeze", point)
-            frozen.callback(run, "fsfreeze", "--unfreeze", point)
+        for disk in cluster.disks.points:
+            frozen.enter_context(cluster.disks.frozen(disk))
         for upload in uploads:
             upload.send(b"x")
         time.sleep(3)
@@ -203,7 +200,7 @@ def test_three_small_machines_need_no_setting(clusters, gigabytes, note):
 @pytest.mark.parametrize("left", [120 * MB, 0])
 def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, left):
     """The Raft logs are on the data disks, as they are by default."""
-    cluster = small_disks(clusters, of_datanodes("/a") + of_datanodes("/b"), 10 * GB, settings=DEFAULT_SIZES)
+    cluster = small_disks(clusters, of_datanodes("/a") + of_datanodes("/b"), 10 * GB)
     for name in cluster.datanodes:
         site = read_site(cluster.root / "conf" / name)
         del site["hdds.container.ratis.datanode.storage.dir"]
@@ -219,14 +216,14 @@ def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, lef
 
 
 def test_scm_leaves_safe_mode_on_full_datanodes_without_a_pipeline(clusters):
-    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
     assert cluster.put(200_000, 30)
     # Its archive would ask for another pipeline.
     cluster.down("om1")
     for disk in cluster.disks.points:
         cluster.disks.fill(disk, 100 * MB)
-    cluster.wait_for("full datanodes", lambda: "out of space" in cluster.admin.attempt("admin", "status").stdout)
+    cluster.until("status reports full datanodes", lambda: "out of space" in cluster.admin.attempt("admin", "status").stdout)
     for pipeline in cluster.admin.pipelines("OPEN"):
         cluster.admin.run("admin", "pipeline", "close", pipeline)
     cluster.down("scm1")

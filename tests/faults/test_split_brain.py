@@ -2,10 +2,11 @@
 
 import signal
 
+import pytest
+
 from tests.harness.archives import new_key
 from tests.harness.machines import BUCKET
 from tests.harness.operated import Operated
-from tests.harness.settings import FAST_ARCHIVE_CHECKS
 
 
 def rebuild_on_two_machines(cluster: Operated) -> None:
@@ -23,9 +24,10 @@ def replace_the_others(cluster: Operated) -> str:
     return cluster.verify()
 
 
+@pytest.mark.virtual
 def test_a_second_rebuilt_machine_does_not_start(clusters, note):
     """The command is run on two machines. The first serves all features alone; the second SCM and OM do not start beside it."""
-    cluster = clusters.add(Operated(clusters.options, FAST_ARCHIVE_CHECKS | new_key(clusters.root))).start_with_objects()
+    cluster = clusters.add(Operated(clusters.options, new_key(clusters.root))).start_with_objects()
     rebuild_on_two_machines(cluster)
     cluster.up("scm1", "om1")
     cluster.await_ready("scm1", "om1")
@@ -39,7 +41,7 @@ def test_a_second_rebuilt_machine_does_not_start(clusters, note):
 
 def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     """Two rebuilt machines start without seeing each other. All four daemons suspend themselves, and the manual's procedure keeps one pair."""
-    cluster = clusters.add(Operated(clusters.options, FAST_ARCHIVE_CHECKS)).start_with_objects(secure=False)
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
     rebuild_on_two_machines(cluster)
     cluster.up("scm1", "om1")
     cluster.await_ready("scm1", "om1")
@@ -61,9 +63,10 @@ def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     note(replace_the_others(cluster))
 
 
+@pytest.mark.virtual
 def test_former_leaders_stop_after_a_rebuild(clusters, note):
     """Two machines return with their disks after a rebuild on the third. Their daemons give way, and clients are served."""
-    cluster = clusters.add(Operated(clusters.options, FAST_ARCHIVE_CHECKS)).start_with_objects(secure=False)
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
     cluster.on("om3", "admin", "archive", "test")
     former = ("scm1", "scm2", "om1", "om2")
     cluster.crash(*former)

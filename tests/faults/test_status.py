@@ -7,11 +7,13 @@ import time
 import pytest
 
 from tests.faults.served import DATANODES, PORTS, Served, served
+from tests.harness.hosts import CLIENT
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 SECONDS_MAX = 30
 STATUS_SECONDS_MAX = 5
+DEAD_SECONDS = 600
 
 
 def problems(cluster: Served) -> str:
@@ -36,12 +38,12 @@ def reports(cluster: Served, *texts: str) -> str:
 
 def test_datanodes_that_are_down_are_critical(clusters, note):
     """Datanodes that freeze, drop packets or are killed make the status CRITICAL; an operator who cannot reach them does not."""
-    cluster = served(clusters, {"hdds.heartbeat.interval": "30s"})
+    cluster = served(clusters, {})
     cluster.serve("recon")
     for bucket in ("coded", "flat"):
         cluster.call("PUT", f"/{bucket}/key", bytes(4 << 20))
     for name in DATANODES:
-        cluster.network.run("client", "ip", "route", "add", "blackhole", cluster.host(name))
+        cluster.network.set_cut(CLIENT, name, True)
     end = time.monotonic() + 10
     cluster.until("SCM has probed the datanodes", lambda: bool(problems(cluster)) or time.monotonic() > end)
     assert not problems(cluster), f"a false alarm: {problems(cluster)}"
@@ -68,17 +70,16 @@ def test_datanodes_that_are_down_are_critical(clusters, note):
     cluster.until("the status recovers", lambda: "CRITICAL" not in problems(cluster), lambda: problems(cluster))
     note(f"CRITICAL after {frozen} (frozen), {silent} (silent), {killed} (killed)")
     for name in DATANODES:
-        cluster.network.run("client", "ip", "route", "delete", "blackhole", cluster.host(name))
+        cluster.network.set_cut(CLIENT, name, False)
 
 
 def test_containers_of_dead_datanodes_stay_critical(clusters):
     """An open container stays CRITICAL when its datanodes become DEAD, and SCM forgets their replicas."""
-    intervals = {"ozone.scm.heartbeat.thread": "1s", "ozone.scm.stale.node": "10s", "ozone.scm.dead.node": "20s", "hdds.container.report": "1s"}
-    cluster = served(clusters, {f"{name}.interval": value for name, value in intervals.items()})
+    cluster = served(clusters, {})
     cluster.call("PUT", "/coded/key", bytes(4 << 20))
     cluster.until("the replicas are reported", lambda: any(len(cluster.admin.replicas(id)) == 5 for id in cluster.admin.containers()))
     cluster.crash(*DATANODES[:3])
-    cluster.until("they are DEAD", lambda: problems(cluster).count("DEAD") == 3)
+    cluster.until("they are DEAD", lambda: problems(cluster).count("DEAD") == 3, seconds=DEAD_SECONDS + SECONDS_MAX)
     end = time.monotonic() + 5
     cluster.until("SCM has dropped the replicas", lambda: "CRITICAL containers" not in problems(cluster) or time.monotonic() > end)
     assert "CRITICAL containers" in problems(cluster), problems(cluster)

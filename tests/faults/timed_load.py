@@ -22,8 +22,10 @@ from tests.harness.machines import BUCKET
 from tests.harness.ports import listens
 from tests.harness.prerequisites import virtual_environment
 from tests.harness.tables import table
+from tests.lockstep.control import is_virtual
 
 HERE = pathlib.Path(__file__).parent
+REQUIREMENTS = HERE / "requirements.txt"
 MACHINES = [f"m{number}" for number in range(1, 6)]
 HDFS = "hdfs"
 HDFS_ADDRESS = "127.0.0.1:8020"
@@ -131,7 +133,7 @@ class Reader(TimedWorker):
     def run(self) -> None:
         for number in range(6):
             self.attempt(self.write, f"key{number}")
-        while not self.stopped.wait(traffic.PAUSE_SECONDS):
+        while self.pause():
             self.attempt(self.read, self.random.choice(list(self.objects)))
             self.rounds += 1
 
@@ -146,7 +148,7 @@ def s3_client(bucket: str) -> traffic.S3Client:
 
 def doubled_share(five: Five) -> float:
     """Of the requests to datanodes, while 32 clients read as fast as they can."""
-    client, names, rounds = s3_client("doubled"), [str(size) for size in {*TimedWorker.SIZES}], 200
+    client, names, rounds = s3_client("doubled"), [str(size) for size in {*TimedWorker.SIZES}], 30 if is_virtual() else 200
     for name in names:
         client.put(name, bytes(int(name)))
 
@@ -223,7 +225,7 @@ def started(clusters: Clusters, settings: dict[str, object]) -> Five:
 @contextlib.contextmanager
 def loaded(clusters: Clusters) -> Iterator[Load]:
     """At its end it fails if a request has failed or was late."""
-    options, python = clusters.options, virtual_environment(HERE / "requirements.txt")
+    options, python = clusters.options, virtual_environment(REQUIREMENTS)
     five = started(clusters, {})
     with contextlib.ExitStack() as stack:
         doubled = doubled_share(five)

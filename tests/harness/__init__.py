@@ -8,7 +8,7 @@ Start with `clusters`, which owns and checks the clusters of a test, and `plugin
                 ├─ Services                  two OM services
                 ├─ Ozonide                   in place of HDFS
                 ├─ Secure ── SecureGateways  Kerberos
-                └─ Machines                  short timeouts, and disks that can lose power
+                └─ Machines                  disks that can lose power, and short timers in real time
                    ├─ Restorable             backups and restores
                    ├─ Upgrade                rolling upgrade and rollback under load
                    └─ Operated ── Deployed   HA, repaired by the manual; on hosts with default timings

@@ -6,14 +6,11 @@ import pathlib
 import re
 
 from tests.harness.machines import Machines
-from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY, FREQUENT_ARCHIVE_CHECKPOINTS
 
 PAGE = "recover/archive.md"
 KEYS_FILE = "ozonide.om.archive.keys.file"
 # The archive may lack writes that were acknowledged within so many seconds of the loss of all OMs.
 LOSS_SECONDS = 2
-# Blocks are freed within seconds, and checkpoints are frequent.
-BUSY = FAST_ARCHIVE_CHECKS | FREQUENT_ARCHIVE_CHECKPOINTS | {key: value for key, value in FAST_EXPIRY.items() if "deleting" in key}
 
 
 def new_key(root: pathlib.Path, name: str = "key1") -> dict[str, object]:

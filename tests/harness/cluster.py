@@ -219,6 +219,7 @@ class Separate(Cluster):
     """A process and a configuration directory for each daemon."""
 
     kind = "separate processes"
+    has_default_timers = False
 
     def __init__(
         self, binary: pathlib.Path | str, root: pathlib.Path, settings: dict[str, Any], oms: int = 1, scms: int = 1, datanodes: int = DATANODES
@@ -237,7 +238,7 @@ class Separate(Cluster):
     def write_configuration(self) -> None:
         ports = iter(range(free_ports(40 + 12 * len(self.datanodes)), 65536))
         address = lambda name: f"{self.host(name)}:{next(ports)}"  # noqa: E731
-        common = ONE_MACHINE | self.scm_settings(address, ports) | self.settings
+        common = ({} if self.has_default_timers else ONE_MACHINE) | self.scm_settings(address, ports) | self.settings
         if len(self.oms) > 1:
             common |= {"ozone.om.service.ids": SERVICE, f"ozone.om.nodes.{SERVICE}": ",".join(self.oms)}
         for name in self.oms:

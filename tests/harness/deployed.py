@@ -41,7 +41,7 @@ class AdminByHost(Admin):
 
 
 class Deployed(Operated):
-    BASE_SETTINGS = {}
+    SHORT_TIMERS = {}
     POLL_SECONDS = 5
 
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object] | None) -> None:

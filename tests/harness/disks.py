@@ -1,7 +1,8 @@
-"""Loop-mounted file systems for daemons. Needs root."""
+"""File systems for daemons: loop-mounted ext4, or virtual ones in virtual time. Needs root."""
 
 import contextlib
 import ctypes
+import errno
 import fcntl
 import os
 import pathlib
@@ -15,6 +16,8 @@ from collections.abc import Iterator
 from tests.harness import hosts
 from tests.harness.prerequisites import Unavailable
 from tests.harness.process import run
+from tests.lockstep.control import is_virtual
+from tests.lockstep.disk import Disk
 
 DISK_BYTES = 16 << 30
 # Something else may look at a file system just when it should go.
@@ -99,6 +102,16 @@ class Disks:
         self.ballast[name].unlink(missing_ok=True)
         sync(self.points[name])
 
+    @contextlib.contextmanager
+    def frozen(self, name: str) -> Iterator[None]:
+        """Writes and syncs hang meanwhile."""
+        assert self.points[name].is_mount(), f"{self.points[name]} is not a file system of this test"
+        try:
+            run("fsfreeze", "--freeze", self.points[name])
+            yield
+        finally:
+            run("fsfreeze", "--unfreeze", self.points[name], check=False)
+
     def cut_power(self, names: list[str], processes: list[subprocess.Popen]) -> None:
         """The processes end, and the file systems lose what was not synced. They are mounted again when this returns."""
         # Stopped first, so that no daemon sees its disk fail and reacts.
@@ -136,9 +149,42 @@ class Disks:
         self.namespace.close()
 
 
+class VirtualDisks(Disks):
+    def create(self) -> None:
+        self.disks = {name: Disk(point, self.size_bytes) for name, point in self.points.items()}
+
+    @contextlib.contextmanager
+    def frozen(self, name: str) -> Iterator[None]:
+        self.disks[name].freeze()
+        try:
+            yield
+        finally:
+            self.disks[name].heal()
+
+    def cut_power(self, names: list[str], processes: list[subprocess.Popen]) -> None:
+        for number in (signal.SIGSTOP, signal.SIGKILL):
+            for process in processes:
+                process.send_signal(number)
+        for process in processes:
+            process.wait()
+        for name in names:
+            self.disks[name].cut_power()
+
+    def abort(self, name: str) -> None:
+        self.disks[name].fail(writes=errno.EROFS, syncs=errno.EROFS)
+
+    def repair(self, name: str) -> None:
+        self.disks[name].heal()
+        self.disks[name].cut_power()
+
+    def close(self) -> None:
+        for disk in self.disks.values():
+            disk.close()
+
+
 @contextlib.contextmanager
 def mounted(root: pathlib.Path, names: list[str], size_bytes: int = DISK_BYTES) -> Iterator[Disks]:
-    disks = Disks(root, names, size_bytes)
+    disks = (VirtualDisks if is_virtual() else Disks)(root, names, size_bytes)
     try:
         try:
             disks.create()

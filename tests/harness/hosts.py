@@ -90,6 +90,10 @@ class Network:
             self._pin_neighbors()
         self.run(CLIENT, "ip", "link", "set", f"to-{name}", *(["nomaster"] if silent else ["master", BRIDGE]))
 
+    def set_cut(self, sender: str, receiver: str, cut: bool) -> None:
+        """Drops the packets of one direction."""
+        self.run(sender, "ip", "route", "add" if cut else "delete", "blackhole", self.addresses[receiver])
+
     def _pin_neighbors(self) -> None:
         devices = {name: BRIDGE if name == CLIENT else "eth0" for name in self.addresses}
         macs = {name: self.run(name, "ip", "-brief", "link", "show", device).split()[2] for name, device in devices.items()}

@@ -6,6 +6,8 @@ import pathlib
 import threading
 import time
 
+from tests.lockstep.control import is_virtual
+
 # Seconds for which a silent datanode may delay a read and a write, and a silent leader of the OMs or SCMs any request.
 READ_SECONDS = 0.5
 WRITE_SECONDS = 2
@@ -24,7 +26,7 @@ def service_seconds(size: int) -> float:
 
 
 class Starvation(threading.Thread):
-    """Measures how long this machine keeps a process waiting for a CPU and for a sync."""
+    """Measures how long this machine keeps a process waiting for a CPU and for a sync. In virtual time it never does."""
 
     INTERVAL_SECONDS = 0.1
     # A request needs several daemons, one after the other.
@@ -40,7 +42,7 @@ class Starvation(threading.Thread):
 
     def run(self) -> None:
         with self.file:
-            while not self.stopped.wait(self.INTERVAL_SECONDS):
+            while not is_virtual() and not self.stopped.wait(self.INTERVAL_SECONDS):
                 os.pwrite(self.file.fileno(), b"x", 0)
                 os.fdatasync(self.file.fileno())
                 (then, total), now = self.samples[-1], time.monotonic()

@@ -1,4 +1,4 @@
-"""A cluster for fault tests: each daemon is a machine with a disk of its own, and SCM's timeouts are seconds."""
+"""A cluster for fault tests: each daemon is a machine with a disk of its own."""
 
 import time
 from collections.abc import Callable
@@ -14,17 +14,23 @@ from tests.harness.preload import Errors
 from tests.harness.settings import FAST_FAILURE_DETECTION
 
 BUCKET = "/vol1/bucket1"
+# With default timers, the pause between two looks grows with the wait: in virtual time, the looks are what a wait costs.
+POLL_SHARE = 0.2
+POLL_SECONDS_MAX = 20
 
 T = TypeVar("T")
 
 
 class Machines(Separate):
-    BASE_SETTINGS = FAST_FAILURE_DETECTION
+    # A test that is marked `virtual` has none of them.
+    SHORT_TIMERS = FAST_FAILURE_DETECTION
     POLL_SECONDS = 0.5
 
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
         members = 3 if options.ha else 1
-        super().__init__(options.binary, options.root, self.BASE_SETTINGS | settings | options.settings, members, members, datanodes)
+        self.has_default_timers = options.default_timers
+        timers = {} if self.has_default_timers else self.SHORT_TIMERS
+        super().__init__(options.binary, options.root, timers | settings | options.settings, members, members, datanodes)
         self.options = options
         self.managers = [*self.scms, *self.oms]
         self.disks: Disks | None = None
@@ -83,7 +89,8 @@ class Machines(Separate):
 
     def until(self, what: str, look: Callable[[], T], describe: Callable[[], object] = str, seconds: float | None = None) -> T:
         """Waits until `look` returns something true. A command that fails meanwhile is retried."""
-        end, last = time.monotonic() + (seconds or self.options.patience), ""
+        began, last = time.monotonic(), ""
+        end = began + (seconds or self.options.patience)
         while True:
             self.check_alive()
             try:
@@ -91,9 +98,10 @@ class Machines(Separate):
                     return found
             except RuntimeError as error:
                 last = str(error)
-            if time.monotonic() > end:
+            if (now := time.monotonic()) > end:
                 raise AssertionError(f"timed out waiting until {what}: {describe() or last}")
-            time.sleep(self.POLL_SECONDS)
+            backoff = min(POLL_SHARE * (now - began), POLL_SECONDS_MAX, end - now) if self.has_default_timers else 0
+            time.sleep(max(self.POLL_SECONDS, backoff))
 
     def await_removal(self, pipelines: dict[str, list[str]]) -> None:
         self.until("SCM removes the pipelines", lambda: not pipelines.keys() & self.admin.pipelines().keys(), self.admin.pipelines)
@@ -118,7 +126,7 @@ class Machines(Separate):
             self.admin.close_containers()
             states = self.admin.containers()
             replicas = {id: self.admin.replicas(id).values() for id in states}
-            if self.options.on_hosts:
+            if self.options.on_hosts or self.has_default_timers:
                 # A container that was never written stays CLOSING for several runs of the replication manager, 5 minutes apart.
                 states = {id: state for id, state in states.items() if replicas[id] or state != "CLOSING"}
             return set(states.values()) <= {"CLOSED", "DELETING"} and all(replica["state"] == "CLOSED" for id in states for replica in replicas[id])

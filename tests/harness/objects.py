@@ -12,7 +12,7 @@ import xml.etree.ElementTree as ElementTree
 from tests.harness import clients, sigv4
 from tests.harness.configuration import read_site, write_site
 from tests.harness.machines import BUCKET, Machines
-from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.ports import free_ports, listens
 
 S3_BUCKET = "/bucket2"
 PART_BYTES = 5 << 20
@@ -70,8 +70,9 @@ class Objects:
     def start_gateway(self) -> None:
         is_first = not self.s3_address
         if is_first:
-            self.s3_address = f"{HOST}:{free_ports(1)}"
-            own = {"ozone.s3g.http-address": self.s3_address, "ozone.s3g.http-bind-host": HOST, "ozone.s3g.webadmin.http.enabled": "false"}
+            host = self.machines.host("s3g")
+            self.s3_address = f"{host}:{free_ports(1)}"
+            own = {"ozone.s3g.http-address": self.s3_address, "ozone.s3g.http-bind-host": host, "ozone.s3g.webadmin.http.enabled": "false"}
             write_site(self.machines.root / "conf" / "s3g", read_site(self.machines.conf) | own)
         gateway = self.machines.spawn("s3g", *self.machines.config("s3g"), "s3g")
         self.machines.wait_for("the S3 gateway", lambda: listens(self.s3_address), gateway)

@@ -17,7 +17,6 @@ from tests.harness.disks import mounted
 from tests.harness.machines import Machines
 from tests.harness.objects import Objects
 from tests.harness.options import Options
-from tests.harness.settings import FAST_PIPELINE_REPORTS
 
 COMMAND_SECONDS_MAX = 120
 # The time within which SIGTERM must end a daemon, also without a quorum.
@@ -47,7 +46,6 @@ def remove(paths: list[pathlib.Path]) -> None:
 
 
 class Operated(Machines):
-    BASE_SETTINGS = Machines.BASE_SETTINGS | FAST_PIPELINE_REPORTS
     DATANODES = 3
     IS_HA = True
 

@@ -54,7 +54,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--ha", action="store_true", help="three OMs and three SCMs")
     add("--java", action="store_true", help="also use the Java client")
     add("--hosts", action="store_true", help="three machines in namespaces, with host names and default timings; needs root")
-    add("--patience", type=int, metavar="SECONDS", help="time limit of each step; default: 120, or 300 with default timings")
+    add("--patience", type=int, metavar="SECONDS", help="time limit of each step; default: 120, 300 on hosts, else 1200 if marked `virtual`")
     add("--bytes-max", type=int, default=Options.bytes_max, metavar="BYTES", help="size of the largest object")
 
 
@@ -195,8 +195,9 @@ def own_clusters(request: pytest.FixtureRequest) -> Iterator[Clusters]:
         clients.require_java()
     directory = request.config.stash[OUTCOMES].new_directory(request.node.name)
     on_hosts = given.hosts or bool(request.node.get_closest_marker("hosts"))
-    patience = given.patience or (300 if on_hosts else Options.patience)
-    options = Options(ozone, directory.path, given.ha, given.java, given.bytes_max, patience, given.seed, dict(given.set), on_hosts)
+    default_timers = is_virtual() or bool(request.node.get_closest_marker("virtual"))
+    patience = given.patience or (300 if on_hosts else 1200 if default_timers else Options.patience)
+    options = Options(ozone, directory.path, given.ha, given.java, given.bytes_max, patience, given.seed, dict(given.set), on_hosts, default_timers)
     try:
         with Clusters(options) as clusters:
             yield clusters

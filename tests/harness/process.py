@@ -21,9 +21,9 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def run(*command: object, check: bool = True) -> subprocess.CompletedProcess[str]:
+def run(*command: object, check: bool = True, seconds: float | None = None) -> subprocess.CompletedProcess[str]:
     try:
-        done = subprocess.run([str(word) for word in command], stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        done = subprocess.run([str(word) for word in command], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False)
     except OSError as missing:
         done = subprocess.CompletedProcess(list(map(str, command)), 127, "", str(missing))
     if check and done.returncode:

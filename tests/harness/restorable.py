@@ -1,4 +1,4 @@
-"""One OM, one SCM and some datanodes that delete within seconds, and the steps of their backups and restores."""
+"""One OM, one SCM and some datanodes, and the steps of their backups and restores."""
 
 import json
 import pathlib
@@ -15,17 +15,31 @@ from tests.harness.machines import BUCKET, Machines
 from tests.harness.operated import COMMAND_SECONDS_MAX
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports
-from tests.harness.settings import FAST_EXPIRY, NO_ARCHIVE
+from tests.harness.process import Process
+from tests.harness.settings import FAST_EXPIRY, NO_ARCHIVE, SHORT_RECLAIM_AGE
 
-# Several rounds of each service on the way from a deleted key to its datanodes.
-DELETION_SECONDS = 6
+# A deleted key passes up to four services that run once a minute, and a heartbeat.
+DELETION_SECONDS = 270
+FAST_DELETION_SECONDS = 6
+# SCM deletes nothing for five minutes after safe mode. Its own service, a heartbeat and the datanodes' service follow.
+FIRST_DELETION_SECONDS = 480
+# Kept and deleted keys share their erasure-coded container.
+SETTINGS: dict[str, object] = {"ozone.scm.ec.pipeline.minimum": 1}
 THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")
 
 
 class Restorable(Machines):
+    SHORT_TIMERS = Machines.SHORT_TIMERS | FAST_EXPIRY
+
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
-        super().__init__(options, datanodes, FAST_EXPIRY | settings)
+        super().__init__(options, datanodes, SETTINGS | (SHORT_RECLAIM_AGE if options.default_timers else {}) | settings)
         self.random = random.Random(options.seed)
+        self.scm_started = 0.0
+
+    def start_daemon(self, name: str) -> Process:
+        if name in self.scms:
+            self.scm_started = time.monotonic()
+        return super().start_daemon(name)
 
     def put(self, name: str, size: int, replication: tuple[str, str] = THREE) -> bytes:
         data, source = self.random.randbytes(size), self.root / "source"
@@ -59,7 +73,8 @@ class Restorable(Machines):
     def let_deletions_run(self) -> None:
         """Whatever is queued and not held back is deleted."""
         self.close_containers()
-        time.sleep(DELETION_SECONDS)
+        first = self.scm_started + FIRST_DELETION_SECONDS - time.monotonic()
+        time.sleep(max(DELETION_SECONDS, first) if self.has_default_timers else FAST_DELETION_SECONDS)
 
     def close_containers(self) -> None:
         def are_closed() -> bool:

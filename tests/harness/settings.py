@@ -1,7 +1,9 @@
 """Every size, timer and feature in which the harness departs from what users run, each with its reason.
 
-A changed default can hide a fault, so `test_settings.py` keeps them out of the other modules of the harness. `Deployed` has none of
-them. A suite whose subject needs another timer or block size sets that itself and says why. The container size and the archive
+A changed default can hide a fault, so `test_settings.py` keeps them out of the other modules of the harness. `Deployed` and the
+tests that are marked `virtual` have only those that they ask for.
+
+A suite whose subject needs another timer or block size sets that itself and says why. The container size and the archive
 are changed only here: a test that needs closed containers closes them by command.
 """
 
@@ -37,26 +39,30 @@ FAST_FAILURE_DETECTION: Settings = {
 # The defaults again, for tests in which a datanode that restarts must not become stale.
 DEFAULT_NODE_TIMEOUTS: Settings = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}
 
-# A restored SCM learns of pipelines from their reports, which come once a minute.
-FAST_PIPELINE_REPORTS: Settings = {"hdds.pipeline.report.interval": "3s"}
-
 # A deleted block passes three services, each of which runs once a minute.
 FAST_DELETION: Settings = {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")}
 
 # For tests that show that a backup keeps its blocks: whatever could free one does so within seconds.
 FAST_EXPIRY: Settings = {
     **FAST_DELETION,
-    **FAST_PIPELINE_REPORTS,
+    # A restored SCM learns of pipelines from their reports, which come once a minute.
+    "hdds.pipeline.report.interval": "3s",
     "ozone.directory.deleting.service.interval": "1s",
     "ozonide.om.conversion.grace.period": "1s",
-    "ozonide.s3.lifecycle.day": "2s",
     # This is also the age from which fsck reclaims a block.
     "ozone.om.open.key.expire.threshold": "15s",
     # A restored SCM decides about unknown containers whenever they are reported.
     "hdds.container.report.interval": "3s",
-    # Kept and deleted keys share their erasure-coded container.
-    "ozone.scm.ec.pipeline.minimum": "1",
 }
+
+# A day takes too long even in virtual time. A test whose subject is one of these timers sets it to a minute.
+MINUTE = 60
+SHORT_CONVERSION_GRACE: Settings = {"ozonide.om.conversion.grace.period": "1m"}
+SHORT_LIFECYCLE_DAY: Settings = {"ozonide.s3.lifecycle.day": "1m"}
+# This is the age from which fsck reclaims a block.
+SHORT_RECLAIM_AGE: Settings = {"ozone.om.open.key.expire.threshold": "1m"}
+FREQUENT_CLEANUPS: Settings = {f"ozone.om.open.{kind}.cleanup.service.interval": "1m" for kind in ("key", "mpu")}
+FREQUENT_DATA_SCANS: Settings = {"hdds.container.scrub.data.scan.interval": "1m", "hdds.container.scrub.min.gap": "1m"}
 
 # The archive is verified, and its garbage freed, within seconds.
 FAST_ARCHIVE_CHECKS: Settings = {"ozonide.om.archive.check.interval": "2s"}

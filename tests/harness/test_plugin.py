@@ -11,6 +11,7 @@ import pytest
 
 from tests.harness.fake_cluster import PROGRAM
 from tests.harness.prerequisites import REPOSITORY, UNAVAILABLE
+from tests.lockstep import launch
 
 PRELUDE = """
 import os, pathlib, time, unittest, pytest
@@ -156,6 +157,36 @@ def test_sigterm_stops_the_daemons(sample, workers):
     print(child.communicate()[0])
     assert child.returncode == pytest.ExitCode.INTERRUPTED
     assert not daemon.exists()
+
+
+def run_in_virtual_time(sample, source, *arguments):
+    launch.library()
+    return sample.run(f"pytestmark = pytest.mark.virtual\n{textwrap.dedent(source)}", *arguments)
+
+
+def test_a_virtual_test_gets_the_options_and_reports_its_notes_and_skips(sample):
+    source = """
+        def test_a(clusters, note): time.sleep(86_400); note(f"{clusters.options.seed} {clusters.options.settings}")
+        def test_b(): raise Unavailable("no disk")
+    """
+    assert run_in_virtual_time(sample, source, "--seed", "17", "--set", "a=b", "-n", "1") == UNAVAILABLE
+    assert "test_a: 17 {'a': 'b'}" in sample.output and "no disk" in sample.output
+    assert not sample.kept()
+
+
+def test_a_virtual_test_fails_by_its_logs_and_leaves_them(sample):
+    assert run_in_virtual_time(sample, f"def test_a(cluster): cluster.write_log({ERROR!r})") == 1
+    (log,) = sample.root.glob("ozonide-*/*/om1.log")
+    assert ERROR in log.read_text() and f"kept {log.parent}" in sample.output
+
+
+def test_a_virtual_test_that_breaks_off_fails(sample):
+    assert run_in_virtual_time(sample, "def test_a(): os._exit(0)") == 1
+
+
+def test_a_virtual_test_keeps_its_default_timers_in_real_time(sample):
+    source = "def test_a(clusters): assert clusters.options.default_timers and 'LOCKSTEP_WORLD' not in os.environ"
+    assert run_in_virtual_time(sample, source, "--real-time") == 0
 
 
 def test_private_namespaces_end_with_the_test(sample):

@@ -14,13 +14,15 @@ from typing import Protocol
 from tests.harness import clients, sigv4
 from tests.harness.machines import BUCKET, Machines
 from tests.harness.objects import PART_BYTES, digest
+from tests.lockstep.control import is_virtual
 
 SIZES = (0, 1, 10_000, 10_000, 10_000, 300_000)
 # One object in so many has two parts.
 LARGE_ONE_IN = 40
 # Few enough that many writes are overwrites, enough that objects of every step survive.
 NAMES = 300
-PAUSE_SECONDS = 0.1
+# A request takes next to no virtual time, so the pause alone limits what a load costs there.
+PAUSE_SECONDS = 2 if is_virtual() else 0.1
 # The longest that an S3 client waits for a response; the default of the AWS SDKs for Python.
 S3_TIMEOUT_SECONDS = 60
 
@@ -153,7 +155,7 @@ class Worker(threading.Thread):
         self.stopped = threading.Event()
 
     def run(self) -> None:
-        while not self.stopped.wait(PAUSE_SECONDS):
+        while self.pause():
             with self.busy:
                 name = f"d{self.random.randrange(3)}/key{self.random.randrange(NAMES // 3)}"
                 if name in self.objects:
@@ -163,6 +165,10 @@ class Worker(threading.Thread):
                 if self.objects:
                     self.attempt(self.read, self.random.choice(list(self.objects)))
                 self.rounds += 1
+
+    def pause(self) -> bool:
+        """Returns whether to go on. The length varies, so that the workers do not all rest at once."""
+        return not self.stopped.wait(self.random.uniform(0, 2 * PAUSE_SECONDS))
 
     def attempt(self, operation: Callable[[str], None], name: str) -> None:
         began, step = time.monotonic(), self.step()

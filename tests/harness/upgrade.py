@@ -1,7 +1,7 @@
 """The procedures of docs/operate/upgrade.md, daemon by daemon and under load.
 
-Three Ozone Managers, three SCMs, datanodes and two S3 gateways begin on the old release. Two S3 clients behind a load balancer and the
-Java client write, overwrite, delete and read all the time.
+Three Ozone Managers, three SCMs, datanodes and two S3 gateways begin on the old release. Two S3 clients behind a load balancer, and
+with --java the Java client, write, overwrite, delete and read all the time.
 """
 
 import contextlib
@@ -13,13 +13,13 @@ import re
 import time
 from collections.abc import Iterator
 
-from tests.harness import clients, manual
+from tests.harness import manual
 from tests.harness.configuration import read_site, write_site
 from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import Process, run
-from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, RESERVING_DATANODES
+from tests.harness.settings import RESERVING_DATANODES
 from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
 PAGE = "operate/upgrade.md"
@@ -30,7 +30,6 @@ UNFINALIZED = "WARNING: 1 problem\n\nWARNING Ozone Manager: the upgrade is not f
 # Two comparisons of digests.
 DIGEST_SECONDS = 5
 SMALL_BLOCK_BYTES = 64 << 10
-PATIENCE_SECONDS_MIN = 180
 
 
 def follow(cluster: Machines, heading: str, block: int = 0, daemon: str = "om1", is_finalized: bool = False) -> str:
@@ -62,9 +61,8 @@ class Upgrade(Machines):
     """The operator's commands are those of the new release throughout."""
 
     def __init__(self, options: Options, old: pathlib.Path, datanodes: int = 3, settings: dict[str, object] | None = None) -> None:
-        clients.require_java()
-        options = dataclasses.replace(options, ha=True, patience=max(options.patience, PATIENCE_SECONDS_MIN))
-        super().__init__(options, datanodes, DEFAULT_NODE_TIMEOUTS | RESERVING_DATANODES | (settings or {}))
+        options = dataclasses.replace(options, ha=True)
+        super().__init__(options, datanodes, RESERVING_DATANODES | (settings or {}))
         self.old, self.new = old, options.binary
         self.expected_status = finalization_status(self.old, self.new)
         self.order = [*self.scms, *self.datanodes, *self.oms, *GATEWAYS]
@@ -171,10 +169,10 @@ class Upgrade(Machines):
     @contextlib.contextmanager
     def under_load(self) -> Iterator[None]:
         """Runs the clients. At its end it fails if a request has failed or a step has left a finding."""
-        java = JavaClient(self)
+        java = JavaClient(self) if self.options.java else None
         try:
             made: dict[str, Client] = {
-                "Java": java,
+                **({"Java": java} if java else {}),
                 "S3": S3Client(self.balancer, "plain", False),
                 "S3 versioned": S3Client(self.balancer, "versioned", True),
             }
@@ -193,7 +191,8 @@ class Upgrade(Machines):
             for worker in self.workers:
                 worker.join(self.options.patience)
                 print(worker.summary())
-            java.kill()
+            if java:
+                java.kill()
         if failures := [failure for worker in self.workers for failure in worker.failures]:
             self.findings.append(f"{len(failures)} requests failed, such as {failures[0]}")
         assert not self.findings, "\n".join(self.findings)

@@ -72,6 +72,9 @@ class VirtualNetwork(hosts.Network):
         """Moves the time of day of a machine. Shifts add up."""
         command("machine", self._id(name), "shift-clocks", nanoseconds(seconds))
 
+    def add_uptime(self, name: str, seconds: float) -> None:
+        command("machine", self._id(name), "shift-clocks", 0, 0, nanoseconds(seconds))
+
     def pause(self, name: str) -> None:
         """Stops all processes of a machine, which goes silent."""
         self._paused_since[name] = time.monotonic()

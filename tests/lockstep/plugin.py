@@ -11,7 +11,7 @@ import time
 import pytest
 
 from tests.harness.plugin import new_work_directory
-from tests.harness.prerequisites import UNAVAILABLE
+from tests.harness.prerequisites import TARGET, UNAVAILABLE, virtual_environment
 from tests.lockstep import control, disk, launch
 
 # The directory that both share, as the second sees it, and its files.
@@ -61,6 +61,10 @@ class Outside:
 
     def run(self, item: pytest.Item, directory: pathlib.Path, reports: list[pytest.TestReport]) -> None:
         """Adds to `reports`, also if the run breaks off."""
+        for marker in item.iter_markers("virtual"):
+            # Nothing can be downloaded inside.
+            if requirements := marker.kwargs.get("requirements"):
+                virtual_environment(requirements)
         config, started, cpu_before = item.config, time.monotonic(), _cpu_seconds_of_children()
         options = self.options_of(item)
         shared = {name: path for name, path in options.items() if isinstance(path, pathlib.Path) and path.exists()}
@@ -68,7 +72,7 @@ class Outside:
         (directory / REPORTS).touch()
         command = [sys.executable, "-P", "-m", "pytest", "--disable-plugin-autoload", "--capture=tee-sys", f"--tb={config.option.tbstyle}"]
         command += [f"--config-file={config.inipath}", f"--rootdir={config.rootpath}", f"{item.path}::{item.nodeid.split('::', 1)[1]}"]
-        environment = {name: os.environ[name] for name in LOGGING if name in os.environ}
+        environment = {name: os.environ[name] for name in LOGGING if name in os.environ} | {"CARGO_TARGET_DIR": str(TARGET)}
         code = launch.run(command, config.option.seed, directory / OUTPUT, shared | {RESULTS.name: directory}, environment)
         for line in (directory / REPORTS).read_text().replace(str(launch.WORK), str(directory)).splitlines():
             reports.append(_report(item, json.loads(line)))
