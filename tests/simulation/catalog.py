@@ -73,6 +73,9 @@ class Feature:
     def after_step(self) -> None:
         """After each action of any feature, in its thread. It must be cheap."""
 
+    def meet_disturbance(self) -> None:
+        """When a fault or a procedure is about to begin, in its thread. It must not wait."""
+
     def roll_back(self, since: float) -> None:
         """A restore has begun another history. What was acknowledged from this `time.monotonic()` on may be lost."""
 

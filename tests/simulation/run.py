@@ -121,6 +121,8 @@ class Run:
         """Declares what the manual lets the block do to clients."""
         self.latency.disturbances.append(disturbance := Disturbance(what, stall, machines, recovery))
         self.log(f"begin: {what}")
+        for feature in self.features.values():
+            feature.meet_disturbance()
         try:
             yield disturbance
         finally:

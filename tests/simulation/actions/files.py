@@ -93,14 +93,28 @@ class Bucket(Linearizer):
 class Files(Feature):
     NAME, CHANCE, NEEDS = "files", 0.3, ("ofs",)
 
-    def start(self) -> None:
+    def configure(self) -> None:
         self.systems = self.run.feature(FileSystems)
         self.buckets: list[Bucket] = []
         self.created: list[str] = []
-        for seed in range(4):
-            self.put(random.Random(seed))
-        # A call that is applied twice shows only if one is in progress when a fault begins.
+
+    def start(self) -> None:
+        self.bucket()
         self.run.repeat("files", 1.5, self.any_call)
+
+    def meet_disturbance(self) -> None:
+        """A retry that is applied twice shows only if such a call is in progress."""
+
+        def rename() -> None:
+            bucket, choice = self.bucket(), random.Random(time.monotonic())
+            time.sleep(choice.uniform(0, 0.01))
+            found = bucket.guess()
+            if moves := [(path, to) for path in PATHS if path in found for to in PATHS if is_free(found, to) and dirname(to) != path]:
+                path, to = choice.choice(moves)
+                bucket.change(lambda: self.systems.ofs.rename(bucket.path(path), bucket.path(to)), (tree.rename, path, to))
+
+        if self.buckets and not self.run.steps_have_ended.is_set():
+            self.run.spawn("files at a fault", rename)
 
     def bucket(self) -> Bucket:
         """The one that takes the changes."""
@@ -108,6 +122,8 @@ class Files(Feature):
             self.buckets.append(bucket := Bucket(f"{VOLUME}/files-{len(self.created)}"))
             self.created.append(bucket.name)
             bucket.change(lambda: self.systems.ofs.mkdirs(bucket.name), (tree.mkdirs, ""), is_alone=True)
+            for seed in range(4):
+                self.run.attempt(lambda seed=seed: bucket.is_retired or self.put(random.Random(seed)))
         return self.buckets[-1]
 
     def any_call(self, choice: random.Random) -> None:

@@ -278,6 +278,9 @@ class Logs(Feature):
         with self.any_log(choice) as log:
             if len(log.names) == NAMES_MAX or log.is_in_doubt or any(isinstance(it.client, Ofs) for it in log.streams):
                 raise Inapplicable
+            # The last release fails the retried close of a file without a mode that was renamed during an append.
+            if "previous" in self.run.programs and any(it.version.start for it in log.streams):
+                raise Inapplicable
             old, self.readers = log.path, [it for it in self.readers if it.path != log.path]
             log.names.append(f"{log.names[-1].rpartition('/')[2]}-moved")
             choice.choice(self.systems.clients).rename(old, log.path)

@@ -9,9 +9,10 @@ import re
 import time
 from collections.abc import Callable, Iterator
 
-from tests.harness import archives, manual
+from tests.harness import archives, hosts, manual
 from tests.harness.cluster import SERVICE
 from tests.harness.configuration import read_site, write_site
+from tests.harness.deployed import machine_of
 from tests.harness.operated import remove
 from tests.harness.settings import NO_ARCHIVE
 from tests.simulation.catalog import action
@@ -26,6 +27,8 @@ BACKUP_PAGE = "recover/backup.md"
 WINDOW, OPEN_KEY_AGE = "ozonide.om.archive.window", "ozone.om.open.key.expire.threshold"
 # By how much a follower on a healthy network can be behind.
 FOLLOWER_LAG_SECONDS = 0.1
+# Clients give up a connection after 5 s without an acknowledgement.
+LOST_REPLIES_SECONDS = 7
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
 
@@ -175,6 +178,16 @@ class Restores(Procedure):
             remove(self.site.files(name))
         return lost
 
+    @contextlib.contextmanager
+    def losing_replies(self, names: list[str]) -> Iterator[None]:
+        """Clients will retry calls that these daemons have applied and archived."""
+        for name in names:
+            self.site.network.set_cut(machine_of(name), hosts.CLIENT, True)
+        time.sleep(LOST_REPLIES_SECONDS if names else 0)
+        yield
+        for name in names:
+            self.site.network.set_cut(machine_of(name), hosts.CLIENT, False)
+
     def replace(self, choice: random.Random, names: list[str]) -> None:
         self.follow(choice, "Replace a member", *(name for name in names if self.site.files(name)))
         self.follow(choice, "Replace a member", *names, block=1)
@@ -213,7 +226,8 @@ class Restores(Procedure):
         names = self.choose_members(choice) if self.await_archive() else [choice.choice(self.site.scms)]
         peers, cluster_id = self.peers(names), self.site.cluster_id()
         with self.repairing(choice, "rebuild", names):
-            lost = self.lose(choice, names + peers, names + choice.choice([peers, peers, []]))
+            with self.losing_replies(names + peers if choice.random() < 0.5 else []):
+                lost = self.lose(choice, names + peers, names + choice.choice([peers, peers, []]))
             if kind(names[0]) == "scm":
                 self.forget_protections(0)
             if kind(names[-1]) == "scm":

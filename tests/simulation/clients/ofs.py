@@ -49,7 +49,9 @@ class Ofs:
 
     def call(self, call: str, **arguments: object) -> Any:
         with logged_request(self.run, " ".join(map(str, ["ofs", call, *arguments.values()]))):
-            return self.send(call, **arguments)
+            value = self.send(call, **arguments)
+            require(value is not False or call == "recover_lease")
+            return value
 
     def open(self, path: str) -> "OfsFile":
         return OfsFile(self, "open", path=path)
@@ -82,16 +84,16 @@ class Ofs:
             file.close(content)
 
     def mkdirs(self, path: str) -> None:
-        require(self.call("mkdirs", path=path))
+        self.call("mkdirs", path=path)
 
     def rename(self, path: str, to: str) -> None:
-        require(self.call("rename", path=path, to=to))
+        self.call("rename", path=path, to=to)
 
     def replace(self, path: str, to: str) -> None:
         self.call("move", path=path, to=to, overwrite=True)
 
     def delete(self, path: str, recursive: bool = False) -> None:
-        require(self.call("delete", path=path, recursive=recursive))
+        self.call("delete", path=path, recursive=recursive)
 
     def recover_lease(self, path: str) -> None:
         self.call("recover_lease", path=path, force=True)
