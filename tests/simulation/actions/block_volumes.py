@@ -231,19 +231,19 @@ class BlockVolumes(Feature):
     def roll_snapshots(self, choice: random.Random) -> None:
         """A database rewrites its log and a few pages each day, and the backup keeps the last snapshot."""
         with self.as_administrator(choice) as disk:
-            for _ in range(choice.choice([2, 8])):
-                for _ in range(3):
-                    with self.as_guest(disk):
-                        self.write_range(disk, 0, 7 * MB // 4)
-                        self.write_range(disk, choice.randrange(7 * MB // 4, disk.size, 4096), 4096)
-                        self.flush_disk(disk)
+            for _ in range(choice.choice([3, 12])):
+                with self.as_guest(disk):
+                    log_bytes = disk.size - MB // 4
+                    self.write_range(disk, choice.randrange(log_bytes, disk.size, SECTOR), SECTOR)
+                    self.write_range(disk, 0, log_bytes)
+                    self.flush_disk(disk)
                 self.take_snapshot(disk)
                 self.remove_snapshots(disk, disk.snapshots[:-1])
 
             def is_compact() -> bool:
                 info = self.info(disk)
                 is_shared = info["clones"] or len(info["snapshots"]) > 1
-                return is_shared or info["storedBytes"] <= 4 * SIZE_MAX + LOG_SLACK_BYTES
+                return is_shared or info["storedBytes"] <= 2 * disk.size + LOG_SLACK_BYTES
 
             began = time.monotonic()
             while not is_compact() and not self.run.latency.since(began):

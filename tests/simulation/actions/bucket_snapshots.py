@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.simulation.actions.objects import NOT_FOUND, Objects
+from tests.simulation.actions.objects import NOT_FOUND, Objects, all_objects
 from tests.simulation.catalog import Feature, action
 from tests.simulation.clients.shell import Answer, shell
 from tests.simulation.oracle.objects import check_content
@@ -65,7 +65,7 @@ class BucketSnapshots(Feature):
 
     @property
     def owners(self) -> dict[str, Objects]:
-        return {bucket: it for it in self.run.features.values() if isinstance(it, Objects) for bucket in it.buckets}
+        return {bucket: it for it in all_objects(self.run) for bucket in it.buckets}
 
     def command(self, verb: str, bucket: str, *words: object, refusals: tuple[str, ...] = ()) -> Answer:
         return shell(self.run, "sh", "snapshot", verb, f"/s3v/{bucket}", *words, refusals=refusals)

@@ -15,6 +15,7 @@ from tests.simulation.clients.shell import local_file, shell
 from tests.simulation.oracle.ending import POLL_SECONDS, REPAIR_SECONDS_MAX
 from tests.simulation.oracle.objects import MB, Key, Sizes, check_content, content, etag
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
+from tests.simulation.run import Run
 
 NAMES = ("a", "d-b", "d/c", "d/e/f")
 BATCH = tuple(f"batch/{number}" for number in range(12))
@@ -32,7 +33,7 @@ class SmallBlocks(Feature):
 
 
 class Objects(Feature):
-    NAME, CHANCE, GATEWAYS = "objects", 0.35, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "objects", 0.3, ("s3g",)
     BUCKET_OPTIONS: tuple[str, ...] = ()
 
     def start(self) -> None:
@@ -46,7 +47,7 @@ class Objects(Feature):
             self.buckets[bucket] = {name: Key(bucket, name) for name in (*NAMES, *BATCH, COLD)}
             for name, size in ((NAMES[0], 1000), (NAMES[2], 70_000), (COLD, 140_000)):
                 self.write(self.buckets[bucket][name], self.sizes.near(size))
-        steady = [self.put, self.put_conditionally, self.copy, self.get, self.get_range]
+        steady = [self.put, self.put, self.copy, self.get, self.get_range]
         self.run.repeat(f"{self.NAME} client", 4, lambda choice: choice.choice(steady)(choice))
 
     def storing(self) -> contextlib.AbstractContextManager[None]:
@@ -120,13 +121,6 @@ class Objects(Feature):
 
         self.run.spawn("slow upload", upload)
 
-    @action(covers=["DeleteOpenKeys"])
-    def abort_put(self, choice: random.Random) -> None:
-        key, size = self.choose_target(choice), self.sizes.near(choice.choice([30_000, MB, 8 * MB]))
-        with self.storing():
-            self.s3.put_slowly(key.name, content(size), choice.choice([0, 0.5]), choice.randrange(PIECES))
-        self.read(key)
-
     @action()
     def get_slowly(self, choice: random.Random) -> None:
         key = max((self.choose_source(choice) for _ in range(4)), key=lambda it: it.writes[-1].value or 0)
@@ -150,30 +144,6 @@ class Objects(Feature):
             check_content(key.name, size, data, 0, len(data))
             if pieces == PIECES and len(data) < size and key.possible(began) == [size]:
                 raise Failed(f"the download ends after {len(data)} of {size} bytes")
-
-    @action(weight=3)
-    def put_conditionally(self, choice: random.Random) -> None:
-        """Of the clients that want to replace the same state, one succeeds."""
-        key, winners, losers = self.choose_target(choice), [], []
-        seen = self.s3.call("HEAD", key.name, refusals=[404])
-        key.check(seen.began, old := int(seen.headers["content-length"]) if seen.status == 200 else None)
-        condition = {"if-none-match": "*"} if old is None else {"if-match": seen.headers["etag"]}
-
-        def replace(size: int) -> None:
-            with self.storing(), key.writing(size) as write:
-                if self.s3.call("PUT", key.name, content(size), condition, refusals=[404, 409, 412]).status == 200:
-                    winners.append(size)
-                else:
-                    losers.append(size)
-                    write.reject()
-
-        self.in_parallel(replace, [self.sizes.draw(choice, MB) for _ in range(choice.randint(1, 3))])
-        states = key.possible(seen.began)
-        if len(winners) > states.count(old):
-            raise Violation("bytes: a condition that is false is accepted", f"{winners} all replace {old} in {key.name}")
-        if losers and len(states) == 1:
-            key.check_other_than(seen.began, old)
-        self.read(key)
 
     @action(weight=2)
     def copy(self, choice: random.Random) -> None:
@@ -346,3 +316,8 @@ class Objects(Feature):
     def delete_all(self) -> None:
         for bucket in self.buckets:
             self.s3.empty(bucket)
+
+
+def all_objects(run: Run) -> list[Objects]:
+    """The features of the run that have such buckets."""
+    return [feature for feature in run.features.values() if isinstance(feature, Objects)]

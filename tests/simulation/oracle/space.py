@@ -1,4 +1,4 @@
-"""Deleted data leave the disks in the time of docs/operate/disks.md.
+"""Deleted data leave the disks in the time of docs/operate/disks.md, and writes go on meanwhile.
 
 Where the manual allows an hour or more, the check does what an impatient operator would: it closes the containers that hold too
 little to close by themselves, and shortens the expiry of open keys and of the old blocks of converted keys.
@@ -9,14 +9,19 @@ import contextlib
 import shutil
 import time
 
+from tests.simulation.clients.shell import local_file
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
 from tests.simulation.site import Site
 
 MB = 1 << 20
-# Ten minutes, and the five after its start in which SCM deletes nothing.
-SECONDS_MAX = 900
+# From the last write on.
+SECONDS_MAX = 600
+# After its start, SCM deletes nothing for so long.
+SCM_WAIT_SECONDS = 300
+# Of the keys that the check writes itself. Each gets a block file, which its size identifies.
+PROBE_BYTES = 87_654
 POLL_SECONDS = 15
 # With fewer deleted bytes, a container stays open for a day, and a pack with live blocks stays for a week.
 DELETED_BYTES_MIN = MB
@@ -37,7 +42,8 @@ def block_bytes(site: Site, name: str, pack_slack: int = 0) -> collections.Count
     for file in site.data(name).glob("*/hdds/CID-*/**/chunks/*"):
         with contextlib.suppress(FileNotFoundError):
             size = file.stat().st_size - pack_slack * (file.suffix == ".pack")
-            held[int(file.parts[-3]) if file.parts[-3].isdigit() else 0] += max(0, size)
+            if size != PROBE_BYTES:
+                held[int(file.parts[-3]) if file.parts[-3].isdigit() else 0] += max(0, size)
     return held
 
 
@@ -87,9 +93,18 @@ def problem(run: Run, written: set[int]) -> Violation | None:
 def check(run: Run) -> None:
     shorten_expiry(run)
     began, written = time.monotonic(), close_small_containers(run)
+    end, unprobed = began + SCM_WAIT_SECONDS + SECONDS_MAX, set(written)
+    run.ozone("sh", "volume", "create", "/space")
+    run.ozone("sh", "bucket", "create", "/space/probes")
     while found := problem(run, written):
-        if time.monotonic() > began + SECONDS_MAX:
-            raise Violation(found.rule, f"after {SECONDS_MAX} s, {found.details}; fsck: {run.site.fsck()['summary']}")
+        if closing := {id for id, state in run.site.admin.containers().items() if state == "CLOSING"} & unprobed:
+            with local_file(bytes(PROBE_BYTES)) as file:
+                # The OM may still have blocks of these containers to hand out.
+                time.sleep(POLL_SECONDS)
+                run.ozone("sh", "key", "put", f"/space/probes/{min(closing)}", file)
+            end, unprobed = max(end, time.monotonic() + SECONDS_MAX), unprobed - closing
+        if time.monotonic() > end:
+            raise Violation(found.rule, f"after {end - began:.0f} s, {found.details}; fsck: {run.site.fsck()['summary']}")
         # The block of a small key that a restore has removed is unreferenced only once its reservation has ended.
         if run.roll_backs:
             run.site.fsck("--reclaim")
