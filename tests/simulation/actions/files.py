@@ -13,6 +13,7 @@ from tests.simulation.catalog import Feature, action
 from tests.simulation.clients.file_system import Refused, require
 from tests.simulation.clients.hdfs import Hdfs
 from tests.simulation.clients.s3 import S3
+from tests.simulation.layouts import Layout
 from tests.simulation.oracle import tree
 from tests.simulation.oracle.linear import REFUSED, Linearizer, Step
 from tests.simulation.oracle.tree import SNAPSHOTS, Tree
@@ -332,3 +333,20 @@ class Files(Feature):
                 if time.monotonic() > end:
                     raise Violation("end: a deleted snapshot is never purged", listed)
                 time.sleep(15)
+
+
+class FollowerReads(Feature):
+    """Reads stay linearizable on followers whose logs are cut, flushed and replayed often."""
+
+    NAME, CHANCE, NEEDS = "follower-reads", 0.15, ("files",)
+    SETTINGS = {
+        "ozone.client.follower.read.enabled": "true",
+        "ozone.om.ratis.segment.size": "1MB",
+        "ozone.om.ratis.segment.preallocated.size": "64KB",
+        "ozone.om.ratis.snapshot.auto.trigger.threshold": 100,
+        "ozone.om.ratis.log.purge.gap": 60,
+    }
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.is_ha
