@@ -233,10 +233,11 @@ class BlockVolumes(Feature):
         with self.as_administrator(choice) as disk:
             for _ in range(choice.choice([3, 12])):
                 with self.as_guest(disk):
-                    log_bytes = disk.size - MB // 4
-                    self.write_range(disk, choice.randrange(log_bytes, disk.size, SECTOR), SECTOR)
-                    self.write_range(disk, 0, log_bytes)
-                    self.flush_disk(disk)
+                    quarter = (disk.size - MB // 4) // 4
+                    for offset in range(0, 4 * quarter, quarter):
+                        self.write_range(disk, choice.randrange(4 * quarter, disk.size, SECTOR), SECTOR)
+                        self.write_range(disk, offset, quarter)
+                        self.flush_disk(disk)
                 self.take_snapshot(disk)
                 self.remove_snapshots(disk, disk.snapshots[:-1])
 

@@ -37,6 +37,18 @@ class Versioning(Feature):
             self.write(key, self.sizes.near(100))
         self.run.repeat("versioning client", 4, lambda choice: choice.choice([self.put, self.put, self.read, self.delete_version])(choice))
 
+    def meet_disturbance(self) -> None:
+        """A retry that is applied twice shows only if the fault hits a write."""
+
+        def write_some() -> None:
+            choice = random.Random(time.monotonic())
+            for _ in range(6):
+                time.sleep(choice.choice([0, 0, 0.1, 1]))
+                choice.choice([self.put, self.delete])(choice)
+
+        if not self.run.steps_have_ended.is_set():
+            self.run.spawn("versioning burst", write_some)
+
     @contextlib.contextmanager
     def some_key(self, choice: random.Random) -> Iterator[Versions]:
         with self.keys[key := choice.choice(list(self.keys))]:
