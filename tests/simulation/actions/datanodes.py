@@ -38,6 +38,7 @@ class Datanodes(Procedure):
 
     def await_state(self, name: str, state: str) -> None:
         self.until(f"{name} is {state}", lambda: self.site.admin.datanodes()[name]["opState"] == state, REPAIR_SECONDS_MAX)
+        self.until(f"{name} has persisted {state}", lambda: self.site.admin.datanodes()[name]["persistedOpState"] == state)
 
     def await_replicas(self) -> None:
         self.until("all keys are replicated", lambda: (it := self.site.fsck())["complete"] and not it["keys"], REPAIR_SECONDS_MAX)

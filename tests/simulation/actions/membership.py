@@ -20,7 +20,7 @@ DISCOVERY_SECONDS = 10
 
 
 class Membership(Procedure):
-    NAME, CHANCE = "membership", 0
+    NAME, CHANCE = "membership", 0.15
 
     @staticmethod
     def fits(layout: Layout) -> bool:
