@@ -145,6 +145,10 @@ class Logs(Feature):
             data = choice.randbytes(choice.choices(list(SIZE_WEIGHTS), list(SIZE_WEIGHTS.values()))[0])
             stream.version.content = (stream.version.content or b"") + data
             is_open = self.sync(log, stream, data, closes)
+            # An application may try again after an error.
+            if not is_open and not closes:
+                closes = choice.random() < 0.3
+                is_open = self.sync(log, stream, b"", closes)
             if closes or not is_open:
                 self.end(log, stream)
 

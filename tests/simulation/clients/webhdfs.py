@@ -1,5 +1,6 @@
 """WebHDFS requests to `ozone httpfs`, without retries."""
 
+import contextlib
 import http.client
 import json
 import urllib.parse
@@ -27,7 +28,9 @@ class WebHdfs:
         connection = http.client.HTTPConnection(self.run.site.gateway_host, PORTS["httpfs"], timeout=TIMEOUT_SECONDS)
         with logged_request(self.run, f"{method} {url}"):
             try:
-                connection.request(method, url, body, {"Content-Type": "application/octet-stream"})
+                # A refusal can come before the end of a long body (RFC 9112, 9.5).
+                with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                    connection.request(method, url, body, {"Content-Type": "application/octet-stream"})
                 response = connection.getresponse()
                 content = response.read()
             except (OSError, http.client.HTTPException) as error:
