@@ -84,6 +84,12 @@ SUITES = [
         "faults/test_recovery.py::test_all_lost_scms_are_restored_from_a_backup",
         cores=0.5,
     ),
+    suite(
+        "simulation",
+        "lockstep",
+        *(f"simulation/test_{name}.py" for name in ("oracle", "access", "objects", "status", "coverage")),
+        "simulation/test_seeds.py::test_a_fixed_seed_is_clean",
+    ),
     suite("quick-start", "deploy/test_quick_start.py", cores=0.5),
     Step("package", f"tools/package archive --binary {OZONE}", cores=0.5),
 ]

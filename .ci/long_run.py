@@ -41,6 +41,8 @@ PACKAGES = needs("command -v micromamba", "micromamba") + "env -u RUSTC_WORKSPAC
 
 CARGO_TEST = "cargo test --release --locked -p workspace-features"
 OM_SIM, HDDS_SIM = (f'tools/checked "$CARGO_TARGET_DIR/release/{name}" --seed "$seed"' for name in ("om-sim", "hdds-sim"))
+SEARCH = 'exec tests/simulation/search --seed "$seed"'
+SIMULATION = ("crates/", "tests/simulation/", "tests/lockstep/")
 # These tests of virtual time run once more on ext4 and the kernel's TCP, with the Java client.
 IN_REAL_TIME = {
     "silence": pytest("faults/test_silence.py::test_silent_leaders_delay_no_request_too_long"),
@@ -50,6 +52,10 @@ IN_REAL_TIME = {
 }
 OTHER_STEPS = [
     *(Step(f"real-time/{name}", f"{command} --real-time --java", covers=("crates/", "tests/faults/")) for name, command in IN_REAL_TIME.items()),
+    Step("real-time/tcp", pytest("lockstep/test_network.py::TestAsLinux") + " --real-time", covers=("tests/lockstep/",)),
+    Step("real-time/cluster", f"{SEARCH} --only real-time,crashes,traffic,objects,logs --layout three-ha", covers=SIMULATION),
+    Step("seeds/cluster", f"{LAST_RELEASE}{SEARCH} --minutes 60", covers=SIMULATION),
+    Step("seeds/replays", f"{LAST_RELEASE}{SEARCH} --runs 20 --steps 30 --twice", covers=SIMULATION),
     Step("seeds/namespace", f"{OM_SIM} --seconds 600", 1, covers=NAMESPACE),
     Step("seeds/block-volumes", f"{OM_SIM} --seconds 300 --disks", 1, covers=(*DISKS, *NAMESPACE)),
     Step("seeds/block-layer", f"{HDDS_SIM} --runs 3000", 1, covers=BLOCK_LAYER),

@@ -22,6 +22,7 @@ class Clocks(Fault):
         name, error = self.choose_storage_daemon(choice), choice.choice([-1, 1]) * choice.choice(ERRORS_IN_SECONDS)
         if self.is_one_wrong:
             raise Inapplicable
+        self.expect_errors(self.neighbors(name), ["SCM issued an invalid certificate: .* compare its clock"])
         with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0):
             self.is_one_wrong = True
             self.site.network.shift_clock(machine_of(name), error)
