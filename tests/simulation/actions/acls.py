@@ -147,7 +147,7 @@ class Acls(Sharing):
             verb = choice.choice(list(changes))
             with self.survey.changing(f"{self.title(user, source)} runs {verb} {source} {target}", changes[verb]):
                 arguments = [f"{self.root}/{source}"] if verb == "delete" else [self.root, source, target]
-                command(self.run, user, "-Dfs.trash.interval=0", "sh", "key", verb, *arguments)
+                command(self.run, user, "-Dozone.fs.trash.interval=0", "sh", "key", verb, *arguments)
 
     @action(covers=[*(f"sh {kind} getacl" for kind in KINDS), "GetAcl", "CheckAccess"])
     def explain(self, choice: random.Random) -> None:

@@ -16,7 +16,7 @@ RELOAD_SECONDS = 1
 
 
 class KeyRotation(Procedure):
-    NAME, CHANCE, NEEDS = "key-rotation", 0, ("secure", *Procedure.NEEDS)
+    NAME, CHANCE, NEEDS = "key-rotation", 0.05, ("secure", *Procedure.NEEDS)
 
     def configure(self) -> None:
         self.client_keys = self.site.root / "client.keys"

@@ -210,4 +210,4 @@ class Modes(Sharing):
         guards = [posixpath.dirname(path), *[path] * bool(self.view[path].content is None and contents(self.view, path))]
         change = Change([path, TRASH]) if all(self.may_write(user, it) for it in guards) else Change()
         with self.survey.changing(f"{self.title(user, path)} removes {path} {' '.join(options)}", change):
-            command(self.run, user, "-Dfs.trash.interval=60", "fs", "-rm", "-r", *options, f"{self.root}/{path}")
+            command(self.run, user, "-Dozone.fs.trash.interval=60", "fs", "-rm", "-r", *options, f"{self.root}/{path}")

@@ -20,7 +20,7 @@ TENANT, MEMBERS = "finance", ("gina", "hugo")
 
 
 class Tokens(Issuing):
-    NAME, CHANCE, NEEDS = "tokens", 0, ("secure",)
+    NAME, CHANCE, NEEDS = "tokens", 0.08, ("secure",)
     # A restarted OM of 120c659a rejects valid tokens.
     EXCLUDES = ("upgrade",)
 
