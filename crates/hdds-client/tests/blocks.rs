@@ -189,13 +189,15 @@ async fn when_every_replica_is_corrupt_the_reader_says_so() {
 }
 
 #[tokio::test]
-async fn a_rejected_token_is_not_tried_elsewhere() {
+async fn a_read_fails_only_if_every_datanode_rejects_its_token() {
     let cluster = FakeCluster::start(3).await;
     write(&cluster, &text(10)).await.unwrap();
+    cluster.nodes[..2].iter().for_each(|node| node.fail_with(Code::BlockTokenVerificationFailed));
+    assert_eq!(read(&cluster.datanodes, &cluster, 0, 10).await.unwrap(), text(10));
+
     cluster.nodes.iter().for_each(|node| node.fail_with(Code::BlockTokenVerificationFailed));
     let error = read(&cluster.datanodes, &cluster, 0, 10).await.unwrap_err();
     assert!(error.is_token_refused(), "{error}");
-    assert_eq!(cluster.nodes.iter().map(fake::FakeNode::calls).sum::<usize>(), 1);
 }
 
 #[tokio::test]

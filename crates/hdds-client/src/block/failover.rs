@@ -83,7 +83,7 @@ impl Failover<'_> {
                 running.push(tagged(first, Either::Left(read)));
                 Attempt::Running { since: began, is_retry: false }
             }
-            Err(error) => self.failed(error, &mut last)?,
+            Err(error) => self.failed(error, &mut last),
         };
         let mut newest = first;
         loop {
@@ -102,7 +102,7 @@ impl Failover<'_> {
                     let overtaken = (is_overtaken && by != first).then_some(first);
                     return Ok(Served { value, by, latency, overtaken });
                 }
-                Ok(Some((at, Err(error)))) => attempts[at] = self.failed(error, &mut last)?,
+                Ok(Some((at, Err(error)))) => attempts[at] = self.failed(error, &mut last),
                 Ok(None) | Err(_) => {}
             }
         }
@@ -150,15 +150,8 @@ impl Failover<'_> {
         !attempts.contains(&Attempt::Untried) && self.awaited(attempts).all(is_lost)
     }
 
-    /// Records a replica's failure. A rejected block token ends the read, since every replica would reject it.
-    fn failed(
-        &self,
-        error: BlockError,
-        last: &mut Option<BlockError>,
-    ) -> Result<Attempt, BlockError> {
-        if error.is_token_refused() {
-            return Err(error);
-        }
+    /// Records a replica's failure. A rejected block token is one too, since each datanode judges it by its own clock and keys.
+    fn failed(&self, error: BlockError, last: &mut Option<BlockError>) -> Attempt {
         let block = self.block;
         if matches!(error, BlockError::Corrupt { .. }) {
             tracing::warn!(%block, %error, "corrupt replica; reading from the others");
@@ -171,12 +164,13 @@ impl Failover<'_> {
             }
             other => matches!(other, BlockError::Unreachable { .. }),
         };
-        *last = Some(error);
-        Ok(Attempt::Failed { retry_at: may_pass.then(|| Instant::now() + RETRY_PAUSE) })
+        *last = last.take().filter(BlockError::is_token_refused).or(Some(error));
+        Attempt::Failed { retry_at: may_pass.then(|| Instant::now() + RETRY_PAUSE) }
     }
 
     fn exhausted(&self, last: Option<BlockError>) -> BlockError {
         match last {
+            Some(last) if last.is_token_refused() => last,
             Some(last) => BlockError::NoReplica { block: self.block, last: Box::new(last) },
             None => BlockError::Location { block: self.block, message: NO_REPLICA },
         }

@@ -197,7 +197,7 @@ impl BlockGroup {
         let needed = self.layout.data();
         let mut is_degraded = wanted.iter().any(|(unit, _)| self.is_suspect(*unit));
         let (mut fetches, mut running, mut last) =
-            (Fetches::default(), FuturesUnordered::new(), None);
+            (Fetches::default(), FuturesUnordered::new(), None::<BlockError>);
         loop {
             if let Some(cells) = wanted.iter().map(|slice| fetches.data(slice)).collect() {
                 return Ok(cells);
@@ -221,7 +221,6 @@ impl BlockGroup {
                 running.push(async move { (at, fetch.await) });
             }
             match timeout(TICK, running.next()).await {
-                Ok(Some((_, Err(error)))) if error.is_token_refused() => return Err(error),
                 Ok(Some((at, result))) => {
                     let ((unit, _), fetch) = &mut fetches.0[at];
                     self.suspect(*unit, result.is_err());
@@ -229,14 +228,18 @@ impl BlockGroup {
                     *fetch = result.map_or_else(
                         |error| {
                             tracing::debug!(block = %self.block, stripe, unit, %error, "failed to read a cell; decoding it");
-                            // A checksum error says more than that a datanode is gone.
-                            last = last.take().filter(is_corrupt).or(Some(error));
+                            // These errors say more than that a datanode is gone.
+                            let is_telling = |it: &BlockError| is_corrupt(it) || it.is_token_refused();
+                            last = last.take().filter(is_telling).or(Some(error));
                             Fetch::Failed
                         },
                         Fetch::Done,
                     );
                 }
-                Ok(None) => return Err(self.unreadable(readable, last)),
+                Ok(None) => {
+                    let refusal = last.take_if(|it| it.is_token_refused());
+                    return Err(refusal.unwrap_or_else(|| self.unreadable(readable, last)));
+                }
                 Err(_) => is_degraded |= self.find_late(&mut fetches),
             }
         }
