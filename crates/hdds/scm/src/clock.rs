@@ -43,10 +43,10 @@ impl Clock {
     }
 }
 
-pub fn other_scms(settings: &ScmSettings, pages: &PageClient) -> Vec<Peer> {
+pub fn other_scms(settings: &ScmSettings, pages: &PageClient) -> Vec<String> {
     let others = settings.members.iter().filter(|it| it.node.node != settings.own.node.node);
     let addresses = others.map(|it| if pages.is_secure() { &it.https } else { &it.http });
-    addresses.map(|address| Peer::Direct(address.to_string())).collect()
+    addresses.map(ToString::to_string).collect()
 }
 
 /// Some healthy datanodes, on as many hosts as possible.
