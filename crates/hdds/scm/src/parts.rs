@@ -249,7 +249,6 @@ impl<'a> Parts<'a> {
 
     fn compare_clocks(&self, pages: PageClient) {
         let (scms, shared) = (clock::other_scms(self.settings, &pages), self.state.shared.clone());
-        let scms: Vec<_> = scms.into_iter().map(cluster_clock::Peer::Direct).collect();
         let comparing = self.settings.clock.clone().run(pages.clone(), move || {
             [scms.clone(), shared.read(|core| clock::datanodes(core, &pages))].concat()
         });
@@ -274,7 +273,7 @@ impl<'a> Parts<'a> {
             machine.clone(),
             shared.clone(),
             page_client.anonymous(),
-            clock::other_scms(settings, &page_client),
+            clock::web_addresses_of_others(settings, &page_client),
         );
         tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(giving_way));
         let prompts = crate::prompts::send(shared.clone(), page_client.anonymous());
