@@ -46,7 +46,9 @@ class Trials:
         output = directory / "steps.txt"
         command = [sys.executable, "-S", "-m", "tests.simulation.execution", *(["--strict"] if self.is_strict else [])]
         environment = {name: os.environ[name] for name in LOGGING if name in os.environ} | {"SIMULATION_AFTERWARDS": self.afterwards}
-        code = launch.run(command, plan.schedule, output, {**self.programs, "results": directory}, environment, is_virtual=REAL_TIME not in plan.features)
+        code = launch.run(
+            command, plan.schedule, output, {**self.programs, "results": directory}, environment, is_virtual=REAL_TIME not in plan.features
+        )
         if code or not (directory / "verdict.json").exists():
             return Verdict("the simulation has failed", f"exit code {code}\n{output.read_text(errors='replace')[-1500:]}")
         return Verdict(**json.loads((directory / "verdict.json").read_text()))
