@@ -29,7 +29,7 @@ COVERS = {
     ("",): ("crates/", "proto/", "golden/"),
 }
 # These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
-NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
+NEED_THE_MACHINE = ("faults/test_silence", "s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
 WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
 OPTIONS = {
     # Their logs show each fault as it happens, also if the step passes or hangs.
@@ -108,10 +108,11 @@ def step_of(name: str, tests: list[Test]) -> Step:
         return replace(step, command=LAST_RELEASE + command)
     if name.startswith("deploy/test_packages"):
         return replace(step, command=PACKAGES + command)
-    if name.startswith(NEED_THE_MACHINE):
+    is_virtual = all("virtual" in test.markers for test in tests)
+    if name.startswith(NEED_THE_MACHINE) and not is_virtual:
         return step
     # A test on hosts has the default timings, so in real time it mostly waits.
-    mostly_waits = all("hosts" in test.markers and "virtual" not in test.markers for test in tests)
+    mostly_waits = not is_virtual and all("hosts" in test.markers for test in tests)
     return replace(step, cores=2 if name.startswith(WITH_JAVA_DAEMONS) else 0.5 if mostly_waits else 1, minutes_max=60)
 
 

@@ -40,7 +40,7 @@ class Writer(threading.Thread):
             return 0, repr(error).encode()
 
     def run(self) -> None:
-        while not self.stopped.wait(0.1):
+        while not self.stopped.wait(0.03):
             name = f"{self.name}-{self.random.randrange(NAMES)}"
             data = self.random.randbytes(self.random.choice((100, 10_000, 200_000))) if self.random.random() < 0.75 else None
             status, _ = self.request("PUT", name, data) if data else self.request("DELETE", name)

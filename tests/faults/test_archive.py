@@ -171,6 +171,7 @@ def test_changes_of_the_key_file_keep_the_window(clusters):
     cluster.verify(keys)
 
 
+@pytest.mark.virtual
 def test_a_rebuild_rejects_wrong_input_and_can_be_repeated(clusters):
     """A rebuild names a wrong cluster id, absent datanodes and a wrong key; killed at any moment, it can be repeated."""
     cluster = restorable(clusters, settings=new_key(clusters.root))

@@ -16,9 +16,11 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated
 from tests.harness.prerequisites import require_programs
-from tests.harness.settings import FREQUENT_ARCHIVE_CHECKPOINTS
+from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY, FREQUENT_ARCHIVE_CHECKPOINTS, ONE_MACHINE
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
+# Blocks are freed within seconds, and checkpoints are frequent.
+BUSY = FAST_EXPIRY | FAST_ARCHIVE_CHECKS | FREQUENT_ARCHIVE_CHECKPOINTS
 LOAD_SECONDS = 4
 METRICS_TOKEN = "scraper"
 
@@ -76,7 +78,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
 def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
     """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
     require_programs("qemu-io")
-    cluster = clusters.add(Wide(clusters.options, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY | new_key(clusters.root))).start_with_objects()
+    cluster = clusters.add(Wide(clusters.options, BUSY | NBD_PROXY | new_key(clusters.root))).start_with_objects()
     cluster.up(*cluster.datanodes[3:])
     cluster.await_registration(*cluster.datanodes)
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
@@ -123,7 +125,7 @@ def appends(cluster: Operated, om: str) -> int:
 def test_the_archive_rebuilds_a_cluster_with_kerberos(clusters, note):
     """The same with Kerberos, on three machines with host names."""
     require_programs("qemu-io")
-    cluster, _ = kerberized(clusters, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY | new_key(clusters.root))
+    cluster, _ = kerberized(clusters, ONE_MACHINE | Operated.SHORT_TIMERS | BUSY | NBD_PROXY | new_key(clusters.root))
     cluster.POLL_SECONDS = Operated.POLL_SECONDS
     cluster.add_gateway()
     note(lose_twice(clusters, cluster, lambda: (cluster.up(GATEWAY), cluster.await_ready(GATEWAY)), cluster.up))

@@ -62,7 +62,9 @@ def require_equal_replicas(cluster: Deployed) -> int:
     return cluster.until("each container has three equal replicas", count_if_equal, cluster.replica_states)
 
 
-@pytest.mark.parametrize("restarted", [(), ("scm1", "scm2", "dn1", "dn2")], ids=["survivors-stay", "survivors-restart"])
+@pytest.mark.parametrize(
+    "restarted", [(), pytest.param(("scm1", "scm2", "dn1", "dn2"), marks=pytest.mark.virtual)], ids=["survivors-stay", "survivors-restart"]
+)
 def test_no_request_fails_while_a_machine_is_away(clusters, restarted, note):
     """The daemons in `restarted` are killed and started meanwhile. Afterwards all replicas are equal."""
     step = "before"

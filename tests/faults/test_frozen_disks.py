@@ -12,7 +12,7 @@ from tests.harness import logs
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import seconds_of
 
-pytestmark = pytest.mark.usefixtures("private_namespaces")
+pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
 WRITE_SECONDS_MAX = 2
 
@@ -37,7 +37,6 @@ def gone(cluster: SmallDisks, name: str) -> Iterator[None]:
     (disk / "away").rename(disk / "hdds")
 
 
-@pytest.mark.virtual
 def test_leaders_with_frozen_disks_are_replaced(clusters, note):
     """The disk of the leading OM freezes, and then that of the leading SCM. Writes that need new containers go on."""
     cluster = small_disks(clusters, MANAGERS, 256 * MB, ha=True)
@@ -74,7 +73,6 @@ def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, 
     note(f"{times}; {cluster.verify()}")
 
 
-@pytest.mark.virtual
 def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
     """Erasure-coded writes need every datanode of a block group. They avoid a frozen disk, and `status` reports when too few are left."""
     disks = of_datanodes("/hdds", 6)

@@ -23,7 +23,7 @@ from tests.harness.deployed import (
 from tests.harness.machines import BUCKET
 from tests.harness.operated import SHUTDOWN_SECONDS_MAX, SIZES, remove, seconds_of
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 HEARTBEAT_SECONDS = 30
 STATUS_SECONDS_MAX = 3

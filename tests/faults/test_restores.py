@@ -14,10 +14,11 @@ from tests.harness.ports import HOST, free_ports
 from tests.harness.restorable import DELETION_SECONDS, ONE, restorable
 from tests.harness.settings import MINUTE, SHORT_CONVERSION_GRACE, SHORT_LIFECYCLE_DAY
 
+pytestmark = pytest.mark.virtual
+
 LIFECYCLE = b"<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status><Filter/><Expiration><Days>4</Days></Expiration></Rule></LifecycleConfiguration>"
 
 
-@pytest.mark.virtual
 def test_a_restored_lifecycle_rule_waits_for_the_release(clusters, note):
     """A rule that was deleted after the backup expires nothing until the hold is released."""
     cluster = restorable(clusters, settings=SHORT_LIFECYCLE_DAY)
@@ -38,7 +39,6 @@ def test_a_restored_lifecycle_rule_waits_for_the_release(clusters, note):
     note(read)
 
 
-@pytest.mark.virtual
 def test_a_restore_cancels_queued_deletions(clusters, note):
     """Keys whose blocks SCM had queued in open containers are back after a restore, and stay."""
     cluster = restorable(clusters, settings={"ozonide.scm.container.close.deleted.share": 0})
@@ -59,7 +59,6 @@ def test_a_restore_cancels_queued_deletions(clusters, note):
     note(released.strip())
 
 
-@pytest.mark.virtual
 def test_a_protected_backup_undoes_a_mass_deletion(clusters):
     """A protected backup undoes a deletion in closed containers; status, a metric and the test know of it."""
     cluster = restorable(clusters)
@@ -84,7 +83,6 @@ def test_a_protected_backup_undoes_a_mass_deletion(clusters):
     assert tested.returncode == 1 and tested.stdout.count("MISSING /") == len(saved), tested.stdout + tested.stderr
 
 
-@pytest.mark.virtual
 def test_a_trial_restore_costs_the_running_service_no_block(clusters):
     """An OM that is restored beside the running one, with or without --inspect, costs it no block."""
     cluster = restorable(clusters)

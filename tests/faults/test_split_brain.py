@@ -8,6 +8,8 @@ from tests.harness.archives import new_key
 from tests.harness.machines import BUCKET
 from tests.harness.operated import Operated
 
+pytestmark = pytest.mark.virtual
+
 
 def rebuild_on_two_machines(cluster: Operated) -> None:
     """The first gets the lower Raft term, and the datanodes have the certificates of the second."""
@@ -24,7 +26,6 @@ def replace_the_others(cluster: Operated) -> str:
     return cluster.verify()
 
 
-@pytest.mark.virtual
 def test_a_second_rebuilt_machine_does_not_start(clusters, note):
     """The command is run on two machines. The first serves all features alone; the second SCM and OM do not start beside it."""
     cluster = clusters.add(Operated(clusters.options, new_key(clusters.root))).start_with_objects()
@@ -63,7 +64,6 @@ def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     note(replace_the_others(cluster))
 
 
-@pytest.mark.virtual
 def test_former_leaders_stop_after_a_rebuild(clusters, note):
     """Two machines return with their disks after a rebuild on the third. Their daemons give way, and clients are served."""
     cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)

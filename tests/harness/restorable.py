@@ -12,7 +12,6 @@ from typing import Any
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.machines import BUCKET, Machines
-from tests.harness.operated import COMMAND_SECONDS_MAX
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports
 from tests.harness.process import Process
@@ -92,7 +91,7 @@ class Restorable(Machines):
     def offline(self, name: str, *words: object) -> str:
         """Runs a command with the configuration of a daemon."""
         command = [self.binary, *self.config(name), *map(str, words)]
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, check=False)
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=self.options.patience, check=False)
         if done.returncode:
             raise RuntimeError(f"{' '.join(map(str, command))} failed: {done.stderr}")
         return done.stdout
