@@ -121,6 +121,7 @@ def test_a_java_datanode_keeps_its_id_and_is_followed_to_another_address(cluster
 
 
 @pytest.mark.parametrize("binds_names", [False, True], ids=["defaults", "secure-and-bound-to-names"])
+@pytest.mark.virtual
 def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callable[[str], None], binds_names: bool) -> None:
     """It is the machine of the SCM leader, so the datanode moves during a failover."""
     cluster = deployed(clusters)
@@ -144,6 +145,8 @@ def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callab
         return any(len(cluster.admin.replicas(id)) == 3 for id in cluster.admin.containers().keys() - containers)
 
     cluster.until("new blocks get three replicas", has_third_replica, seconds=SECONDS_MAX)
+    # A replica that has missed writes is replaced only five minutes after the failover.
+    cluster.until("status is clean", lambda: not cluster.problems(), cluster.problems, 300 + 2 * SECONDS_MAX)
     note(f"new pipelines after {seconds:.0f} s; {cluster.verify()}")
 
 
