@@ -90,7 +90,7 @@ pub fn set_times(call: &Call) -> Outcome {
     match call.pointer(2).read_array::<libc::timespec>(2).map(|times| times[1]) {
         Ok(time) if time.tv_nsec == libc::UTIME_OMIT => {}
         Ok(time) if time.tv_nsec != libc::UTIME_NOW => {
-            drop(world().modified.insert(file, from_timespec(time)))
+            world().modified.insert(file, from_timespec(time));
         }
         _ => world().touch(file),
     }
