@@ -44,13 +44,9 @@ impl Clock {
 }
 
 pub fn other_scms(settings: &ScmSettings, pages: &PageClient) -> Vec<Peer> {
-    web_addresses_of_others(settings, pages).into_iter().map(Peer::Direct).collect()
-}
-
-pub fn web_addresses_of_others(settings: &ScmSettings, pages: &PageClient) -> Vec<String> {
     let others = settings.members.iter().filter(|it| it.node.node != settings.own.node.node);
     let addresses = others.map(|it| if pages.is_secure() { &it.https } else { &it.http });
-    addresses.map(ToString::to_string).collect()
+    addresses.map(|address| Peer::Direct(address.to_string())).collect()
 }
 
 /// Some healthy datanodes, on as many hosts as possible.

@@ -34,7 +34,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::authorization::RULES;
 use crate::ha::checkpoint::{self, Checkpoints};
-use crate::ha::{HaManager, agreement, change, fitness};
+use crate::ha::{HaManager, agreement, change};
 use crate::leadership::{follow_leadership, wait_for_leader};
 use crate::machine::{Machine, Machines};
 use crate::replicate::RaftReplicator;
@@ -265,17 +265,13 @@ impl<'a> Parts<'a> {
         let State { identity, shared, machine, .. } = &self.state;
         let interval = self.safe_mode_log_interval.clone();
         services::start(settings, interval, shared, machine, tasks, stop);
+        tasks::spawn_tracked(
+            tasks,
+            self.service.ha.clone().give_way_without_disk(machine.clone(), stop.clone()),
+        );
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         self.compare_clocks(page_client.clone());
-        let giving_way = fitness::give_way_while_unfit(
-            self.service.ha.clone(),
-            machine.clone(),
-            shared.clone(),
-            page_client.anonymous(),
-            clock::web_addresses_of_others(settings, &page_client),
-        );
-        tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(giving_way));
         let prompts = crate::prompts::send(shared.clone(), page_client.anonymous());
         tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(prompts));
         let (own, members) = (settings.own.clone(), settings.members.clone());

@@ -1,5 +1,6 @@
 //! Adds SCMs to the Raft group, removes them, and transfers leadership.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hdds_client::scm::ScmBlockClient;
@@ -8,6 +9,7 @@ use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio_util::sync::CancellationToken;
 
 use super::{HaManager, Member};
+use crate::machine::Machine;
 
 /// The pause between attempts to join the Raft group.
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
@@ -65,6 +67,13 @@ impl HaManager {
     /// There is no such member, or it did not become the leader.
     pub async fn transfer_leadership(&self, to: &str) -> Result<(), String> {
         self.raft().hand_over(self.group(), to).await
+    }
+
+    /// Transfers leadership away while `scm.db` cannot be written, since this SCM would reject
+    /// every change.
+    pub async fn give_way_without_disk(self, machine: Arc<Machine>, stop: CancellationToken) {
+        let is_unfit = || machine.is_in_trouble();
+        stop.run_until_cancelled(self.raft().give_way_while(self.group(), is_unfit)).await;
     }
 
     /// Asks the leader to add this SCM to the Raft group, and retries until it is a member.

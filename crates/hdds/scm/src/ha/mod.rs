@@ -6,13 +6,11 @@
 //!  install     replaces scm.db with the leader's checkpoint while SCM runs
 //!  agreement   detects divergence between members
 //!  change      adds and removes members, and transfers leadership
-//!  fitness     makes a leader that cannot serve give way
 //! ```
 
 pub mod agreement;
 pub mod change;
 pub mod checkpoint;
-pub mod fitness;
 pub mod install;
 mod member;
 #[cfg(test)]
