@@ -245,6 +245,10 @@ async fn an_scm_does_not_act_as_leader_while_it_differs_and_no_majority_agrees()
     let scm = Scm::start(&conf).await.unwrap();
     let leads = || scm.shared.read(|core| core.leader_term.is_some());
     wait_until("leadership", leads).await;
+    // A lone leader compares nothing. This member has no web port, so it makes no majority.
+    bootstrap(&service.conf(2)).await.unwrap();
+    let third = Scm::start(&service.conf(2)).await.unwrap();
+    wait_until("two members", || scm.ha().peers().len() == 2).await;
     assert!(agree(&scm, 1).await);
 
     for (what, agrees) in [("the suspension", false), ("its end", true)] {
@@ -256,9 +260,20 @@ async fn an_scm_does_not_act_as_leader_while_it_differs_and_no_majority_agrees()
             shown.send_replace(digests.to_text());
             leads() == agrees
         };
-        wait_until(what, has_happened).await;
+        // A suspended leader gives way.
+        let returning_leadership = async {
+            loop {
+                let _ = third.ha().transfer_leadership("").await;
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+        };
+        tokio::select! {
+            () = wait_until(what, has_happened) => {}
+            () = returning_leadership => {}
+        }
     }
     scm.shutdown().await.unwrap();
+    third.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
