@@ -37,6 +37,8 @@ ENVIRONMENT = {
     "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONUNBUFFERED": "1",
 }
+# The variables that reach the daemons.
+LOGGING = ("RUST_LOG", "OZONE_LOGLEVEL")
 PRELOAD = {
     "GLIBC_TUNABLES": "glibc.pthread.rseq=0",
     "LOCKSTEP_WORLD": str(HOME / "world"),
@@ -99,7 +101,8 @@ def run(
             script += [["mkdir" if path.is_dir() else "touch", point], ["mount", "--bind", path.resolve(), point]]
         script += [["mount", "--rbind", staging, HOME], ["mount", "-t", "tmpfs", "none", "/dev/shm"], ["cd", WORK]]
         script += [["ip", "link", "set", "lo", "up"], ["hostname", "localhost"]]
-        variables = ENVIRONMENT | (PRELOAD if is_virtual else {}) | {"LOCKSTEP_SEED": str(seed), **(environment or {})}
+        logging = {name: os.environ[name] for name in LOGGING if name in os.environ}
+        variables = ENVIRONMENT | (PRELOAD if is_virtual else {}) | {"LOCKSTEP_SEED": str(seed), **logging, **(environment or {})}
         # With the batch policy, a woken thread does not preempt the one that is about to sleep.
         scheduling = ["taskset", "--cpu-list", stack.enter_context(_least_used_core()), "chrt", "--batch", 0, "setarch", "--addr-no-randomize"]
         start = ["exec", *(scheduling if is_virtual else []), "env", "-i", *(f"{name}={value}" for name, value in variables.items()), *command]

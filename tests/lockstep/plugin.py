@@ -18,8 +18,6 @@ from tests.lockstep import control, disk, launch
 RESULTS = launch.SHARED / "results"
 OPTIONS, REPORTS, OUTPUT = "options.pickle", "reports.jsonl", "output.txt"
 WORK_BYTES = 1 << 40
-# The variables that reach the daemons.
-LOGGING = ("RUST_LOG", "OZONE_LOGLEVEL")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -72,7 +70,7 @@ class Outside:
         (directory / REPORTS).touch()
         command = [sys.executable, "-P", "-m", "pytest", "--disable-plugin-autoload", "--capture=tee-sys", f"--tb={config.option.tbstyle}"]
         command += [f"--config-file={config.inipath}", f"--rootdir={config.rootpath}", f"{item.path}::{item.nodeid.split('::', 1)[1]}"]
-        environment = {name: os.environ[name] for name in LOGGING if name in os.environ} | {"CARGO_TARGET_DIR": str(TARGET)}
+        environment = {"CARGO_TARGET_DIR": str(TARGET)}
         code = launch.run(command, config.option.seed, directory / OUTPUT, shared | {RESULTS.name: directory}, environment)
         for line in (directory / REPORTS).read_text().replace(str(launch.WORK), str(directory)).splitlines():
             reports.append(_report(item, json.loads(line)))

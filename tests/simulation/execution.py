@@ -1,7 +1,6 @@
 """Executes a plan. This program runs in virtual time, and leaves its verdict and the logs in the shared directory."""
 
 import collections
-import contextlib
 import hashlib
 import json
 import os
@@ -158,8 +157,7 @@ def main() -> None:
     run.has_ended.wait()
     execution.write_results()
     if probe := os.environ.get("SIMULATION_AFTERWARDS"):
-        with contextlib.suppress(OSError):
-            os.system(f"export PATH={SHARED}:$PATH OZONE_CONF_DIR={run.site.conf}; {probe}")
+        os.system(f"export PATH={SHARED}:$PATH OZONE_CONF_DIR={run.site.conf}; {probe}")
     # The namespaces end with this process, and take the daemons and disks along.
     os._exit(0)
 

@@ -16,8 +16,6 @@ from tests.simulation.outcomes import Inapplicable
 
 # Around the timeouts of elections, connections and heartbeats, and those after which a datanode is stale and dead.
 DURATION_WEIGHTS = {0.05: 10, 1.5: 20, 7: 35, 35: 15, 100: 3, 400: 1.5, 700: 0.5}
-# From the return of all datanodes until requests are served.
-DATANODE_RECOVERY_SECONDS = 16
 AIM_SECONDS_MAX = 5
 # Until `status` names a daemon that is away, which takes "about 15 s", and one whose disk has a fault, which takes two heartbeats.
 NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 60
@@ -50,7 +48,7 @@ class Fault(Feature):
 
     def stall_without(self, names: list[str]) -> float:
         site = self.site
-        lacks_majority = any(2 * len(set(ring) & set(names)) >= len(ring) for ring in (site.oms, site.scms, site.datanodes))
+        lacks_majority = any(2 * len(set(group) & set(names)) >= len(group) for group in (site.oms, site.scms, site.datanodes))
         if lacks_majority or set(names) & set(site.gateways) or len({machine_of(name) for name in names}) > 1:
             return OUTAGE
         has_manager, has_datanode = (any(name in names for name in group) for group in (site.oms + site.scms, site.datanodes))
@@ -62,7 +60,7 @@ class Fault(Feature):
         machines = {machine_of(name) for name in names}
         if machines & self.run.faulty_machines:
             raise Inapplicable
-        recovery = RECOVERY_SECONDS if 2 * len(set(self.site.scms) & set(names)) >= len(self.site.scms) else DATANODE_RECOVERY_SECONDS
+        recovery = RECOVERY_SECONDS if 2 * len(set(self.site.scms) & set(names)) >= len(self.site.scms) else latency.RECOVERY_SECONDS
         self.run.faulty_machines |= machines
         try:
             with self.run.disturbance(f"{what} ({' '.join(names)})", self.stall_without(names) if stall is None else stall, machines, recovery) as it:

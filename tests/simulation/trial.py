@@ -2,7 +2,6 @@
 
 import dataclasses
 import json
-import os
 import pathlib
 import shutil
 import sys
@@ -10,9 +9,6 @@ from collections.abc import Mapping
 
 from tests.lockstep import launch
 from tests.simulation.plan import REAL_TIME, Plan
-
-# The variables that reach the daemons.
-LOGGING = ("RUST_LOG", "OZONE_LOGLEVEL")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,7 +41,7 @@ class Trials:
         plan.save(directory / "plan.json")
         output = directory / "steps.txt"
         command = [sys.executable, "-S", "-m", "tests.simulation.execution", *(["--strict"] if self.is_strict else [])]
-        environment = {name: os.environ[name] for name in LOGGING if name in os.environ} | {"SIMULATION_AFTERWARDS": self.afterwards}
+        environment = {"SIMULATION_AFTERWARDS": self.afterwards}
         code = launch.run(
             command, plan.schedule, output, {**self.programs, "results": directory}, environment, is_virtual=REAL_TIME not in plan.features
         )
