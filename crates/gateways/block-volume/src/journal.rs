@@ -196,7 +196,7 @@ pub struct Journal {
     bounds: Bounds,
     is_removed: bool,
     file_bytes: u64,
-    /// What the ring had when it last shrank, and all entries since.
+    /// What the ring buffer had when it last shrank, and all entries since.
     written_bytes: u64,
 }
 
@@ -207,7 +207,7 @@ impl Journal {
         Self { id, file, path, bounds, is_removed: false, file_bytes, written_bytes }
     }
 
-    /// About the most memory that its ring takes.
+    /// About the most memory that its ring buffer takes.
     pub fn resident_bytes(&self) -> u64 {
         self.written_bytes.min(self.file_bytes - RING_AT)
     }

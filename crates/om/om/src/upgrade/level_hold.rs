@@ -1,6 +1,6 @@
 //! The marker file with which a member keeps the feature level from rising, so that an upgrade can be rolled back.
 //!
-//! The hold of the group is in its row. The marker stands in for it while an older release leads, and tells that release of the hold
+//! The hold of the group is in its row. The marker stands in for it while an older release leads, and reports the hold to that release
 //! after a rollback. It never lowers the level of the row.
 
 use std::io;

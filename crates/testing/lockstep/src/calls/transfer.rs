@@ -150,7 +150,7 @@ fn write_to_stream(call: &Call, channel: Channel, parts: &[&[u8]]) -> Outcome {
     if !is_blocking(call) {
         return when_ready(call, channel, POLLOUT, || call.forward());
     }
-    // A writable pipe has room for at least `PIPE_BUF` bytes.
+    // A writable pipe has free space for at least `PIPE_BUF` bytes.
     write_all(call, parts, |rest| {
         let piece: Vec<u8> = rest.iter().copied().flatten().take(PIPE_BUF).copied().collect();
         when_ready(call, channel, POLLOUT, || call.file(call.fd())?.write(&piece).map_err(errno))

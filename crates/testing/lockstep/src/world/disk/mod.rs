@@ -95,7 +95,7 @@ impl Disk {
         self.preallocated.get(&inode).map_or(0, Pages::bytes)
     }
 
-    /// Returns how many of the bytes there is room for.
+    /// Returns how many of the bytes there is free space for.
     pub fn prepare_write(
         &mut self,
         file: &File,

@@ -81,7 +81,7 @@ struct Socket {
     is_orphan: bool,
     /// Since when, and how many times, a transmission has made no progress.
     stall: Option<(Nanos, u32)>,
-    /// It has more to send than the peer has room for.
+    /// It has more to send than the peer has free space for.
     awaits_window: bool,
     last_heard: Nanos,
     failed_probes: u64,
@@ -223,7 +223,7 @@ impl Network {
         EINPROGRESS
     }
 
-    /// Takes as much of the parts as the send buffer has room for.
+    /// Takes as much of the parts as the send buffer has free space for.
     pub fn send(&mut self, id: SocketId, parts: &[&[u8]]) -> Result<usize, Errno> {
         let socket = self.socket(id);
         match socket.state {
@@ -305,7 +305,7 @@ impl Network {
         self.start_transmission(id);
     }
 
-    /// The machine forgets its connections, and tells nobody.
+    /// The machine forgets its connections, and sends no reset.
     pub fn cut_power(&mut self, machine: MachineId) {
         let on_machine = self.sockets.iter().filter(|(_, socket)| socket.machine == machine);
         for id in on_machine.map(|(id, _)| *id).collect::<Vec<_>>() {

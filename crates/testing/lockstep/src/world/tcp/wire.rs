@@ -95,7 +95,7 @@ impl Network {
         }
     }
 
-    /// Tells a waiting peer that the receive buffer has room again.
+    /// Tells a waiting peer that the receive buffer has free space again.
     pub(super) fn announce_window(&mut self, id: SocketId) {
         if let State::Connected(peer) = self.socket(id).state
             && self.sockets.get(&peer).is_some_and(|peer| peer.awaits_window)
@@ -222,7 +222,7 @@ impl Network {
             );
         }
         let socket = &self.sockets[&id];
-        // A peer that has closed its end still acknowledges the end of ours.
+        // A peer that has closed its end still acknowledges this socket's FIN.
         let is_orderly_end = socket.is_read_shut && socket.unsent_bytes == 0;
         if route.peer.is_none() && !is_orderly_end {
             return self.reset(id);
