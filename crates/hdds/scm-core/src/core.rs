@@ -8,11 +8,14 @@ use hdds_types::{
     ContainerEvent, ContainerId, ContainerState, DatanodeId, PipelineId, PipelineState,
     ReplicationConfig, ReplicationFactor,
 };
+use ozone_db::Batch;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::balancer::Balancer;
 use crate::block::{Deletion, IdStock};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, Rejection};
+use crate::log::Answer;
+use crate::node::prompts::{self, Prompts};
 use crate::node::{Command, DecommissionProgress, NodeIndex, Nodes};
 use crate::pipeline::{Substitutes, Tuning};
 use crate::recovery::{Adoption, Announcements};
@@ -80,8 +83,9 @@ pub struct Core {
     /// The datanodes that reported containers before this SCM had them in its tables. They must
     /// register again.
     pub(crate) early: FxHashSet<DatanodeId>,
-    /// The members of new pipelines, until they have been asked for an early heartbeat.
-    pub(crate) to_prompt: FxHashSet<DatanodeId>,
+    /// What each datanode last reported about pipelines that this follower had not applied yet.
+    pub(crate) early_pipelines: FxHashMap<DatanodeId, Vec<hdds::PipelineReport>>,
+    pub(crate) to_prompt: Prompts,
     notes: Vec<String>,
     errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -150,6 +154,7 @@ impl Core {
         let safe_mode = SafeMode::new(&rules, &ledger, now);
         ledger.deleted_now = safe_mode.is_active().then(Vec::new);
         let waits = Waits::new(&ledger, now);
+        let to_prompt = ledger.pipelines().flat_map(|it| prompts::members(&it.wire)).collect();
         let mut ids = IdStock::default();
         ids.pass_container(ledger.last_container().unwrap_or_default());
         Self {
@@ -179,7 +184,8 @@ impl Core {
             announcements: Announcements::default(),
             remembered_services: BTreeSet::new(),
             early: FxHashSet::default(),
-            to_prompt: FxHashSet::default(),
+            early_pipelines: FxHashMap::default(),
+            to_prompt,
             notes: Vec::new(),
             errors: Vec::new(),
             // Command ids derive from the clock, as in Java Ozone, so they are unique across
@@ -290,6 +296,31 @@ impl Core {
             self.create_pipelines(now);
         }
         std::mem::take(&mut self.leader.outbox)
+    }
+
+    /// Applies a committed call, on the leader or a follower, and adds its rows to `batch`.
+    ///
+    /// # Errors
+    /// See [`Ledger::apply`].
+    pub fn apply(
+        &mut self,
+        call: &ReplicatedCall,
+        now: Millis,
+        batch: &mut Batch,
+    ) -> Result<Answer, Rejection> {
+        let answer = self.ledger.apply(call, now, batch)?;
+        match call {
+            ReplicatedCall::AddPipeline(wire) => {
+                self.to_prompt
+                    .extend(prompts::members(wire).filter(|(id, _)| self.nodes.get(*id).is_none()));
+                self.take_early_pipeline_reports(wire, now);
+            }
+            ReplicatedCall::UpdatePipelineState { .. } if self.leader_term.is_none() => {
+                self.evaluate_safe_mode(now)
+            }
+            _ => {}
+        }
+        Ok(answer)
     }
 
     /// Runs the follow-up actions for a call of this leader, once it has been applied or has

@@ -117,7 +117,7 @@ impl World {
         self.index += 1;
         let call = ReplicatedCall::decode(&call.encode()).unwrap();
         let mut batch = Batch::default();
-        let answer = self.core.ledger.apply(&call, self.now, &mut batch);
+        let answer = self.core.apply(&call, self.now, &mut batch);
         tables::put_transaction_info(&mut batch, 1, self.index);
         self.store.write(batch, Durability::Memory).unwrap();
         let applied = match answer {

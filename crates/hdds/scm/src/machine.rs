@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -227,7 +228,7 @@ impl Machine {
             }
             pending.applied = Some(at);
             let before = pending.batch.edits.len();
-            let applied = core.ledger.apply(&call, now, &mut pending.batch);
+            let applied = core.apply(&call, now, &mut pending.batch);
             let Pending { batch, digests, .. } = &mut *pending;
             digests.begin(at.index);
             for edit in &batch.edits[before..] {
@@ -379,6 +380,12 @@ impl StateMachine for Machine {
             };
             installed.map_err(|error| failure("java.io.IOException", format!("{error:#}")))
         })
+    }
+
+    fn campaign_delay(&self) -> Duration {
+        /// This exceeds the spread of the election timeouts, so an SCM that has left safe mode campaigns first.
+        const SAFE_MODE_DELAY: Duration = Duration::from_millis(500);
+        if self.shared.is_in_safe_mode() { SAFE_MODE_DELAY } else { Duration::ZERO }
     }
 
     fn left(&self) {

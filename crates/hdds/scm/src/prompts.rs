@@ -1,7 +1,6 @@
-//! Asks the members of a new pipeline for an early heartbeat.
+//! Asks the datanodes that the core waits for to send an early heartbeat.
 //!
-//! Commands travel only in heartbeat responses. If all open pipelines shared a datanode that has failed, writes would wait up to a
-//! heartbeat interval for the next one. A prompt is only a hint: Java datanodes lack the route, and a firewall may block it.
+//! A prompt is only a hint: Java datanodes lack the route, and a firewall may block it.
 
 use std::sync::Arc;
 use std::time::Duration;

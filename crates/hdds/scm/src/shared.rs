@@ -1,6 +1,7 @@
 //! The core behind one lock, and the driver that replicates the calls that the core proposes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use cluster_clock::ClusterClock;
 use ozone_daemon::tasks;
@@ -22,6 +23,7 @@ const CALLS_UNDER_WAY_MAX: usize = 1_024;
 /// SCM's in-memory state behind one lock, shared by RPC handlers, services and the state machine.
 pub struct Shared {
     core: Mutex<Core>,
+    is_in_safe_mode: AtomicBool,
     clock: Clock,
     /// What the probes of the datanodes have found.
     pub availability: Mutex<Arc<Availability>>,
@@ -38,6 +40,7 @@ impl Shared {
         // settled.
         let (calls, queue) = mpsc::unbounded_channel();
         let shared = Self {
+            is_in_safe_mode: core.safe_mode.is_active().into(),
             core: Mutex::new(core),
             clock,
             availability: Mutex::default(),
@@ -54,15 +57,16 @@ impl Shared {
         let now = self.clock.now();
         let mut core = self.core.lock();
         self.clock.set_wall(&mut core.ledger);
-        let was_safe = core.safe_mode.is_active();
         let result = act(&mut core, now);
-        self.publish(core, now, was_safe);
+        self.publish(core, now);
         result
     }
 
     /// Passes on what a step of the core has produced, and releases the lock.
-    fn publish(&self, mut core: parking_lot::MutexGuard<'_, Core>, now: Millis, was_safe: bool) {
-        let left_safe_mode = was_safe && !core.safe_mode.is_active();
+    fn publish(&self, mut core: parking_lot::MutexGuard<'_, Core>, now: Millis) {
+        let is_in_safe_mode = core.safe_mode.is_active();
+        let left_safe_mode =
+            self.is_in_safe_mode.swap(is_in_safe_mode, Relaxed) && !is_in_safe_mode;
         let calls = core.take_calls(now);
         let (notes, errors) = (core.take_notes(), core.take_errors());
         let mark = core.activity.wrapping_add(core.ledger.version);
@@ -84,6 +88,11 @@ impl Shared {
             tracing::info!("left safe mode");
         }
         self.changed.send_if_modified(|seen| std::mem::replace(seen, mark) != mark);
+    }
+
+    /// Whether SCM is in safe mode, for callers that must not wait for the core lock.
+    pub fn is_in_safe_mode(&self) -> bool {
+        self.is_in_safe_mode.load(Relaxed)
     }
 
     /// The source of the time of day.

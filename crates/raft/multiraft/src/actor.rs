@@ -231,6 +231,7 @@ impl Actor {
         self.look_at_applied();
         self.evict();
         self.log.work();
+        self.core.set_campaign_delay(self.group.machine.campaign_delay().as_millis() as Millis);
         let deadline = self.core.deadline().min(self.watches_deadline().unwrap_or(Millis::MAX));
         self.clock.wish(&self.group.deadline, deadline);
         if std::mem::take(&mut self.changed) {

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -224,6 +225,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// failed or this state machine panicked. The other members continue without it.
     fn failed(&self, reason: &str) {
         let _ = reason;
+    }
+
+    /// How much later than the other members this one campaigns, because it could not serve yet. The group's loop calls this often,
+    /// so it must not block.
+    fn campaign_delay(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Called when this node has been removed from the group's configuration.

@@ -115,6 +115,8 @@ pub struct Core {
     /// up.
     pub(crate) initialized: bool,
     pub(crate) elections_paused: bool,
+    /// See [`Self::set_campaign_delay`].
+    pub(crate) campaign_delay: Millis,
     /// This member's disk completes no writes.
     pub(crate) stalled: bool,
     pub(crate) log: Log,
@@ -197,6 +199,7 @@ impl Core {
             hurried_elections: 0,
             timeout_doublings: 0,
             elections_paused: false,
+            campaign_delay: 0,
             stalled: false,
             log,
             configurations: confs,

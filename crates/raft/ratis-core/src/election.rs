@@ -460,6 +460,12 @@ impl Core {
         self.announce();
     }
 
+    /// Lengthens this member's election timeouts, so that it wins only if no other voter can. A leadership transfer ignores the delay.
+    pub fn set_campaign_delay(&mut self, delay: Millis) {
+        let applies = delay > 0 && !self.conf().other_voters(&self.settings.id).is_empty();
+        self.campaign_delay = if applies { delay } else { 0 };
+    }
+
     /// Stops or resumes campaigning (`leaderElectionManagement`).
     pub fn pause_elections(&mut self, now: Millis, paused: bool) {
         self.advance_clock(now);

@@ -90,7 +90,10 @@ impl Core {
         }
         // Do not campaign while the leader's entries or snapshot are still being written.
         let waits = busy || following.campaign_not_before.is_some_and(|until| now < until);
-        if silence >= following.timeout && !waits && may_campaign {
+        if silence >= following.timeout.saturating_add(self.campaign_delay)
+            && !waits
+            && may_campaign
+        {
             self.campaign(false);
         }
     }
@@ -99,6 +102,7 @@ impl Core {
         let due = following
             .last_contact
             .saturating_add(following.timeout)
+            .saturating_add(self.campaign_delay)
             .max(following.campaign_not_before.unwrap_or(0))
             .max(self.granted_until);
         let busy = !self.pending_replies.is_empty() || self.installation.running;

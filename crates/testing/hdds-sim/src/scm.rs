@@ -146,7 +146,7 @@ impl Scms {
         let mut applied = false;
         for (scm, core) in self.cores.iter_mut().enumerate() {
             let mut batch = Batch::default();
-            let answer = core.ledger.apply(&call, now, &mut batch);
+            let answer = core.apply(&call, now, &mut batch);
             if scm == self.leader {
                 applied = !matches!(answer, Err(_) | Ok(Answer::Boolean(false)));
                 self.tables

@@ -65,6 +65,7 @@ pub struct Endpoint {
     failures: u32,
     /// The id of the SCM that last responded at this address.
     scm_id: Option<String>,
+    registered_at: Instant,
     remembering: Option<JoinHandle<()>>,
 }
 
@@ -88,6 +89,7 @@ impl Endpoint {
             schedule,
             failures: 0,
             scm_id: None,
+            registered_at: now,
             remembering: None,
         }
     }
@@ -116,9 +118,13 @@ impl Endpoint {
                 continue;
             }
             // An SCM that has restarted stays in safe mode until it gets the next heartbeats.
+            let retry = self.node.settings.heartbeat_initial_interval.min(self.interval);
             let pause = match state {
                 State::Heartbeat(_) if outcome.is_ok() => self.interval,
-                _ => self.node.settings.heartbeat_initial_interval.min(self.interval),
+                State::GetVersion if outcome.is_ok() => {
+                    retry.saturating_sub(self.registered_at.elapsed())
+                }
+                _ => retry,
             };
             // Urgent reports trigger an early heartbeat, with a longer pause if SCM is unreachable.
             let urgent = async {
@@ -259,6 +265,7 @@ impl Endpoint {
             );
         }
         let now = Instant::now();
+        self.registered_at = now;
         let settings = &self.node.settings;
         // Spread over the first interval, so that a restarted cluster does not report in step.
         let spread = rand::rng().random_range(0.0..1.0);

@@ -7,6 +7,7 @@ mod forecast;
 mod health;
 mod heartbeat;
 mod ownership;
+pub(crate) mod prompts;
 mod queue;
 mod recent_blocks;
 mod register;

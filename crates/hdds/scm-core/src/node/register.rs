@@ -82,6 +82,7 @@ impl Core {
         node.registration_required_at = Some(now);
         if node.queue.waiting(Type::ReregisterCommand) == 0 {
             self.send(id, Command::Reregister);
+            self.prompt(id);
         }
     }
 

@@ -1,8 +1,6 @@
 //! Creates pipelines and sends the create commands to their members (`RatisPipelineProvider`,
 //! `PipelinePlacementPolicy`).
 
-use std::sync::Arc;
-
 use hdds_proto::block::Status;
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{self, CreatePipelineCommandProto};
@@ -262,21 +260,9 @@ impl Core {
         let Some(command) = create_command(pipeline) else { return };
         for member in pipeline.members.clone() {
             if self.send(member, Command::CreatePipeline(Box::new(command.clone()))) {
-                self.to_prompt.insert(member);
+                self.prompt(member);
             }
         }
-    }
-
-    /// Whether [`Self::take_datanodes_to_prompt`] may return any.
-    pub fn has_datanodes_to_prompt(&self) -> bool {
-        !self.to_prompt.is_empty()
-    }
-
-    /// The datanodes that have not fetched the command for a new pipeline, for which writes may be waiting. Each is returned once.
-    pub fn take_datanodes_to_prompt(&mut self) -> Vec<Arc<hdds::DatanodeDetailsProto>> {
-        let nodes = self.to_prompt.drain().filter_map(|id| self.nodes.get(id));
-        let waiting = nodes.filter(|node| node.queue.waiting(Type::CreatePipelineCommand) > 0);
-        waiting.map(|node| node.details.clone()).collect()
     }
 
     /// Resends the create commands of a registering datanode's ALLOCATED pipelines, which it may

@@ -1,6 +1,6 @@
 //! Processes the pipeline reports of datanodes (`PipelineReportHandler`).
 
-use hdds_proto::hdds::PipelineReportsProto;
+use hdds_proto::hdds::{self, PipelineReportsProto};
 use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
 
 use crate::node::Command;
@@ -13,12 +13,15 @@ impl Core {
         reports: &PipelineReportsProto,
         now: Millis,
     ) {
+        self.early_pipelines.remove(&node);
         for report in &reports.pipeline_report {
             let Some(id) = convert::pipeline_id(&report.pipeline_id) else { continue };
             let known = self.ledger.pipeline_mut(id).filter(|p| p.members.contains(&node));
             let Some(pipeline) = known else {
                 let is_kept = self.ledger.kept.pipelines.contains(&id);
-                if !self.is_coming(id) && !is_kept && self.leader_term.is_some() {
+                if self.leader_term.is_none() {
+                    self.early_pipelines.entry(node).or_default().push(report.clone());
+                } else if !self.is_coming(id) && !is_kept {
                     self.send(node, Command::ClosePipeline(id));
                 }
                 continue;
@@ -43,6 +46,18 @@ impl Core {
                 });
             }
             self.safe_mode_pipeline_reported(id);
+        }
+    }
+
+    /// Processes the reports that arrived before their pipeline's log entry was applied, as they do at a restarted SCM that has no
+    /// leader yet. The next ones are a minute away, and safe mode would wait for them.
+    pub(crate) fn take_early_pipeline_reports(&mut self, added: &hdds::Pipeline, now: Millis) {
+        for member in added.members.iter().filter_map(convert::datanode_id) {
+            if let Some(pipeline_report) = self.early_pipelines.remove(&member)
+                && self.leader_term.is_none()
+            {
+                self.take_pipeline_reports(member, &PipelineReportsProto { pipeline_report }, now);
+            }
         }
     }
 

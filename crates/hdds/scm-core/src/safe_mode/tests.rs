@@ -110,3 +110,28 @@ fn a_follower_that_installs_the_leaders_tables_in_safe_mode_can_leave_it() {
     world.core.take_over(ledger, 1, world.now);
     assert!(holds(&world, "StateMachineReadyRule"));
 }
+
+#[test]
+fn a_follower_counts_pipelines_that_were_reported_before_it_applied_them() {
+    let leader = World::ready(3);
+    let mut follower = World::new(Rules::default());
+    follower.core.become_follower();
+    for number in 1..=3 {
+        follower.register(number);
+        let mut heartbeat = follower.heartbeat(number);
+        heartbeat.pipeline_reports = Some(leader.pipeline_reports(number));
+        follower.beat(&heartbeat);
+    }
+    assert!(follower.core.safe_mode.is_active());
+    leader.applied.into_iter().for_each(|call| follower.apply(call));
+    assert!(!follower.core.safe_mode.is_active());
+}
+
+#[test]
+fn a_restarted_scm_prompts_the_datanodes_that_have_not_registered() {
+    let mut world = World::ready(3).restart();
+    world.register(1);
+    world.register(3);
+    let prompted = world.core.take_datanodes_to_prompt();
+    assert_eq!(Vec::from_iter(prompted.iter().map(|it| &it.host_name)), ["dn2"]);
+}

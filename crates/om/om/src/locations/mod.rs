@@ -28,8 +28,9 @@ use nodes::NodeTable;
 /// Ports of a datanode that clients need (`DatanodeDetails.IO_PORTS`).
 const CLIENT_PORTS: [&str; 3] = ["RATIS", "STANDALONE", "RATIS_DATASTREAM"];
 
-/// How long a read waits for containers that an SCM in safe mode cannot place yet.
-const SAFE_MODE_WAIT: Duration = Duration::from_secs(20);
+/// How long a read waits for containers that an SCM in safe mode cannot place yet. With the default heartbeat interval, SCM waits 45 s
+/// for a datanode, and S3 clients time out after 60 s.
+const SAFE_MODE_WAIT: Duration = Duration::from_secs(50);
 /// The interval at which a waiting read polls an SCM in safe mode.
 const SAFE_MODE_POLL: Duration = Duration::from_millis(250);
 /// How long a read waits for SCM if the cache has a location that may lack a replica.
@@ -240,7 +241,8 @@ impl Locations {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + SAFE_MODE_WAIT);
             if is_last_word || Instant::now() > deadline {
                 let is_known = answers.iter().any(|answer| is_of(answer, *unplaced));
-                return if is_known { Ok(answers) } else { Err(not_found(*unplaced)) };
+                let error = if is_last_word { not_found } else { not_reported };
+                return if is_known { Ok(answers) } else { Err(error(*unplaced)) };
             }
             if self.scm.in_safe_mode().await? {
                 tokio::time::sleep(SAFE_MODE_POLL).await;
@@ -269,6 +271,15 @@ fn not_found(container: ContainerId) -> ScmError {
     ScmError::Refused {
         status: hdds_proto::block::Status::ContainerNotFound,
         message: format!("Container with id #{container} not found."),
+    }
+}
+
+fn not_reported(container: ContainerId) -> ScmError {
+    ScmError::Refused {
+        status: hdds_proto::block::Status::SafeModeException,
+        message: format!(
+            "SCM is in safe mode, and cannot locate container {container} until its datanodes have reported."
+        ),
     }
 }
 

@@ -340,3 +340,15 @@ fn a_leader_that_was_thought_gone_is_followed_again() {
     a.wait(50);
     assert!(a.asks().is_empty(), "{:?}", a.did);
 }
+
+#[test]
+fn a_member_with_a_campaign_delay_lets_the_others_go_first() {
+    let mut a = Member::of(&["a", "b", "c"]);
+    let timeout = a.core.deadline() - a.now;
+    a.core.set_campaign_delay(500);
+    a.wait(timeout + 499);
+    assert!(a.asks().is_empty());
+    assert_eq!(a.core.deadline(), a.now + 1);
+    a.wait(1);
+    assert_eq!(a.asks().len(), 2);
+}
