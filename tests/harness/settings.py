@@ -71,8 +71,8 @@ FREQUENT_ARCHIVE_CHECKPOINTS: Settings = {"ozonide.om.archive.log.size": "32KB"}
 # For tests of clusters without one, such as migrated ones. The manual also turns it off before a Java SCM takes over.
 NO_ARCHIVE: Settings = {"ozonide.om.archive.enabled": "false"}
 
-# For one torture scenario. Datanodes close a full container themselves, which no command imitates, and 5 GB would not fill in its time.
-FILLING_CONTAINERS: Settings = {"ozone.scm.container.size": "64MB"}
+# For some seeds of the simulation. Datanodes close a full container themselves, which no command imitates, and 5 GB would not fill in their time.
+FILLING_CONTAINERS: Settings = {"ozone.scm.container.size": "16MB"}
 
 # For Java datanodes and those of earlier releases, on a machine that may have little space.
 RESERVING_DATANODES: Settings = {

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from tests.simulation.oracle.status import Stalls, check_named
+from tests.simulation.oracle.status import Lapses, Stalls, check_named
 from tests.simulation.outcomes import Violation
 
 
@@ -27,6 +27,16 @@ def test_a_stall_needs_a_critical_status_except_while_clients_notice_the_end_of_
     assert first_miss(60, 35, 60) == 51
     assert first_miss(5, 5, 60) == 30
     assert first_miss(20, 20, 60) == 37
+
+
+def test_a_status_that_is_critical_again_needs_a_write_or_another_fault_in_between() -> None:
+    lapses = Lapses()
+    for asked, status in ((35, "CRITICAL"), (40, "WARNING")):
+        lapses.check({"status": status}, asked, 0, {"om1": 20}, "a fault")
+    lapses.check({"status": "CRITICAL"}, 80, 45, {"om1": 20}, "a fault")
+    lapses.check({"status": "CRITICAL"}, 80, 0, {"om1": 65}, "another fault")
+    with pytest.raises(Violation):
+        lapses.check({"status": "CRITICAL"}, 45, 0, {"om1": 20}, "a fault")
 
 
 def test_another_daemon_of_the_machine_does_not_stand_for_a_failed_one() -> None:

@@ -1,7 +1,6 @@
 """A wrong time of day on one machine."""
 
 import random
-import time
 
 from tests.harness.deployed import machine_of
 from tests.simulation.catalog import action
@@ -9,6 +8,8 @@ from tests.simulation.fault import Fault, duration
 from tests.simulation.outcomes import Inapplicable
 
 ERRORS_IN_SECONDS = (30, 3600, 86400, 366 * 86400, 366 * 86400)
+# Until `status` names the machine: two heartbeats.
+NOTICE_SECONDS = 60
 
 
 class Clocks(Fault):
@@ -26,6 +27,7 @@ class Clocks(Fault):
         with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0):
             self.is_one_wrong = True
             self.site.network.shift_clock(machine_of(name), error)
-            time.sleep(max(duration(choice), choice.choice([0, 70])))
+            is_outvoted = self.site.layout.is_ha and not self.run.plan.faults_overlap
+            self.hold(self.neighbors(name) if is_outvoted else [], max(duration(choice), choice.choice([0, 70])), NOTICE_SECONDS)
             self.site.network.shift_clock(machine_of(name), -error)
             self.is_one_wrong = False

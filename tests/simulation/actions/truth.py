@@ -31,7 +31,7 @@ class Truth(Feature):
     COVERS = ("admin status", "admin archive test", "ServiceList")
 
     def start(self) -> None:
-        self.stalls, self.closings = status.Stalls(), Closings(self.run)
+        self.stalls, self.lapses, self.closings = status.Stalls(), status.Lapses(), Closings(self.run)
         self.asked = self.began = time.monotonic()
         self.problems: list[str] = []
         # The highest feature level that a leader has had since it was last lowered.
@@ -71,6 +71,7 @@ class Truth(Feature):
         if not self.run.steps_have_ended.is_set() and not UNOBSERVED.search(during):
             ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
             self.stalls.check(report, asked, self.stalled_since(), ended, during)
+            self.lapses.check(report, asked, self.stalled_since(), self.run.impaired, during)
             waits = [it.ended - it.began for it in self.writes() if min(it.ended, it.began + TIMEOUT_SECONDS) > asked - status.FLUENT_SECONDS]
             if max(waits, default=math.inf) < UNDISTURBED_SECONDS_MAX and not self.run.latency.is_outage(asked):
                 status.check_writable(report, during)

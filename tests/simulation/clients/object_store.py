@@ -92,8 +92,8 @@ class ObjectStore(S3):
     def transfer(self, method: str, path: str, body: bytes, seconds: float) -> Iterator[http.client.HTTPConnection]:
         """Sends only the headers, of a request in which the client pauses for `seconds`."""
         site, what = self.run.site, f"slow {method} {path} with {len(body)} bytes"
-        headers = sigv4.signed_headers(site.s3_address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
-        connection = http.client.HTTPConnection(site.s3_address, timeout=TIMEOUT_SECONDS)
+        headers = sigv4.signed_headers(self.address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
+        connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
         self.run.log(f"{what} for {seconds} s")
         with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX), contextlib.closing(connection):
             try:

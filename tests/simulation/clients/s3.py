@@ -22,12 +22,12 @@ class Response(NamedTuple):
 
 
 class S3:
-    def __init__(self, run: Run, credentials: tuple[str, str] | None = None) -> None:
-        """By default it acts as the administrator."""
-        self.run, self.credentials = run, credentials
+    def __init__(self, run: Run, credentials: tuple[str, str] | None = None, address: str = "") -> None:
+        """By default it acts as the administrator, through the first gateway."""
+        self.run, self.credentials, self.address = run, credentials, address or run.site.s3_address
 
     def sign(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Mapping[str, str]:
-        return sigv4.signed_headers(self.run.site.s3_address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
+        return sigv4.signed_headers(self.address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
 
     def call(
         self,
@@ -39,7 +39,7 @@ class S3:
         seconds: float = UNDISTURBED_SECONDS_MAX,
     ) -> Response:
         """A status from 500 on is `Failed`, and one from 400 on is a `Violation` unless it is among `refusals`."""
-        address, what = self.run.site.s3_address, f"{method} {path}"
+        address, what = self.address, f"{method} {path}"
         signed = self.sign(method, path, body, headers or {})
         connection = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
         with self.run.request(what, seconds) as began:

@@ -59,3 +59,20 @@ class Stalls:
         elif asked - stalled_since >= STALL_SECONDS_MAX and asked - max(self.critical, fault_ended) >= RETRY_SECONDS:
             details = f"{report['status']} after {asked - stalled_since:.0f} s without an acknowledged write, during {during}: {problems(report)}"
             raise Violation("truth: status misses an outage", details)
+
+
+class Lapses:
+    """`Stalls` takes a report that is no longer CRITICAL for the end of an outage. If the same outage is reported again, it was wrong."""
+
+    def __init__(self) -> None:
+        # Of each stall with its impaired daemons, the statuses since the first CRITICAL one.
+        self.statuses: dict[object, list[str]] = {}
+
+    def check(self, report: Json, asked: float, stalled_since: float, impaired: dict[str, float], during: str) -> None:
+        if not impaired or asked < max(stalled_since + STALL_SECONDS_MAX, *impaired.values()):
+            return
+        statuses = self.statuses.setdefault((stalled_since, *impaired.items()), [])
+        if statuses or report["status"] == "CRITICAL":
+            statuses.append(report["status"])
+        if report["status"] == "CRITICAL" and len(set(statuses)) > 1:
+            raise Violation("truth: status misses part of an outage", f"{statuses} without an acknowledged write, during {during}")

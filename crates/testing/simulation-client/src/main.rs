@@ -3,6 +3,7 @@
 //! Each line of the input is a [`Request`] in JSON. Requests run concurrently, and each is answered by one line with its `id`
 //! and either a `value` or an `error`. The log goes to the standard error.
 
+mod replicas;
 mod session;
 
 use std::io;

@@ -10,6 +10,8 @@ use ozone_client::key::{KeyReader, KeyWriter};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::replicas;
+
 /// A call with its arguments. Each call uses a few of the fields.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -67,6 +69,7 @@ impl Session {
             "delete_snapshot" => {
                 client.delete_snapshot(volume, bucket, snapshot).await.map(Value::from)?
             }
+            "compare_replicas" => json!(replicas::compare(client, volume, bucket).await?),
             "create" | "create_file" | "append" => self.open_writer(request).await?.into(),
             "write" | "hsync" => self.write(request).await.map(Value::from)?,
             "close" => take(&self.writers, request)?.close().await.map(Value::from)?,

@@ -1,0 +1,113 @@
+"""Under steady load and repeated faults, memory, descriptors, threads and stored bytes level off.
+
+A soak has three periods. The first is the warm-up, and the medians of the others are compared.
+"""
+
+import collections
+import os
+import pathlib
+import random
+import re
+import statistics
+import time
+
+from tests.harness.deployed import machine_of
+from tests.simulation.catalog import action
+from tests.simulation.clients.s3 import S3
+from tests.simulation.fault import Fault
+from tests.simulation.layouts import Layout
+from tests.simulation.oracle.space import MB, block_bytes
+from tests.simulation.outcomes import Inapplicable, Violation
+
+# A deleted block waits for its container to close, and passes three services.
+PERIOD_SECONDS = 600
+BUCKET, OBJECT_BYTES = "/soak", 300_000
+MEMORY, DESCRIPTORS, THREADS, SPACE = "memory (MB)", "descriptors", "threads", "blocks (MB)"
+# A process may grow by this share and this amount. Memtables and caches fill more slowly than a soak runs.
+GROWTH_SHARE_MAX, GROWTH_MAX = 0.1, {MEMORY: 16, DESCRIPTORS: 10, THREADS: 4}
+# Each replica may keep this share of what is overwritten in a period.
+KEPT_SHARE_MAX = 0.1
+# By resource and daemon.
+Usage = dict[tuple[str, str], float]
+
+
+def excesses(before: Usage, after: Usage, written_bytes: int) -> list[str]:
+    found = []
+    for (resource, name), value in before.items():
+        limit = value + (3 * written_bytes / MB * KEPT_SHARE_MAX if resource == SPACE else value * GROWTH_SHARE_MAX + GROWTH_MAX[resource])
+        if after[resource, name] > limit:
+            found.append(f"{resource} of {name}: from {value:.0f} to {after[resource, name]:.0f}, above {limit:.0f}")
+    return found
+
+
+class Soak(Fault):
+    """Only the daemons of one machine crash, so that leaks of the others add up. As an operator's action, it overlaps no other fault."""
+
+    NAME, ROLE, CHANCE, GATEWAYS = "soak", "operator", 0, ("s3g",)
+    # SCM fails over every few minutes, and would hardly ever delete a block.
+    SETTINGS = {"hdds.scm.wait.time.after.safemode.exit": "1m"}
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.is_ha
+
+    def start(self) -> None:
+        self.s3, self.written_bytes, self.has_run = S3(self.run), 0, False
+        self.s3.call("PUT", BUCKET)
+        self.run.repeat("overwriter", 2, self.overwrite)
+
+    def overwrite(self, _: random.Random) -> None:
+        self.s3.call("PUT", f"{BUCKET}/key", bytes(OBJECT_BYTES))
+        self.written_bytes += OBJECT_BYTES
+
+    @action()
+    def soak(self, choice: random.Random) -> None:
+        if self.has_run:
+            raise Inapplicable
+        self.has_run, crashing = True, self.neighbors(self.choose_storage_daemon(choice))
+        _, before, after = (self.run_period(choice, crashing) for _ in range(3))
+        if found := excesses(before, after, self.written_bytes):
+            raise Violation("space: a resource does not level off", found)
+
+    def run_period(self, choice: random.Random, crashing: list[str]) -> Usage:
+        """Returns the medians."""
+        samples, end, self.written_bytes = collections.defaultdict(list), time.monotonic() + PERIOD_SECONDS, 0
+        while time.monotonic() < end:
+            self.site.admin.close_containers(with_archive=True)
+            self.disturb(choice, crashing)
+            self.run.await_recovery()
+            self.site.await_ready(*crashing)
+            time.sleep(choice.uniform(10, 30))
+            for key, value in self.usage([name for name in self.site.processes if name not in crashing]).items():
+                samples[key].append(value)
+        medians = {key: statistics.median(values) for key, values in samples.items()}
+        self.run.log(", ".join(f"{resource} of {name}: {value:.0f}" for (resource, name), value in sorted(medians.items())))
+        return medians
+
+    def disturb(self, choice: random.Random, crashing: list[str]) -> None:
+        seconds = choice.uniform(5, 60)
+        if choice.random() < 0.5:
+            with self.hitting("crash", crashing):
+                self.site.crash(*crashing)
+                self.hold(crashing, seconds)
+                self.site.up(*crashing)
+        else:
+            with self.hitting("silence", names := self.neighbors(self.choose_storage_daemon(choice))):
+                self.site.network.set_silent(machine_of(names[0]), True)
+                self.hold(names, seconds)
+                self.site.network.set_silent(machine_of(names[0]), False)
+
+    def usage(self, names: list[str]) -> Usage:
+        found = {(SPACE, "all datanodes"): sum(block_bytes(self.site, name).total() for name in self.site.datanodes) / MB}
+        for name in names:
+            process = pathlib.Path(f"/proc/{self.site.processes[name].child.pid}")
+            found[MEMORY, name] = int(re.findall(r"RssAnon:\s+(\d+)", (process / "status").read_text())[0]) / 1024
+            found[DESCRIPTORS, name] = len(os.listdir(process / "fd"))
+            found[THREADS, name] = len(os.listdir(process / "task"))
+        return found
+
+    def verify(self) -> None:
+        assert self.has_run, "no step has drawn the soak: choose more steps"
+
+    def delete_all(self) -> None:
+        self.s3.call("DELETE", f"{BUCKET}/key")
