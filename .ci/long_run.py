@@ -32,8 +32,8 @@ COVERS = {
 NEED_THE_MACHINE = ("faults/test_silence", "s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
 WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
 OPTIONS = {
-    # Their logs show each fault as it happens, also if the step passes or hangs.
-    ("torture/", "rehearsal/"): " -s",
+    # Its log shows each fault as it happens, also if the step passes or hangs.
+    ("rehearsal/",): " -s",
     ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
 }
 LAST_RELEASE = "OZONIDE_PREVIOUS=${OZONIDE_PREVIOUS:-$(tools/last-release)}\nexport OZONIDE_PREVIOUS\n"
@@ -48,12 +48,14 @@ IN_REAL_TIME = {
     "silence": pytest("faults/test_silence.py::test_silent_leaders_delay_no_request_too_long"),
     "degraded": pytest("faults/test_degraded.py::test_no_request_fails_while_a_machine_is_away[survivors-restart]"),
     "full-disks": pytest("faults/test_recovery.py::test_full_disks_fail_no_request"),
+    "power-cut": pytest("faults/test_power_cuts.py::test_acknowledged_objects_survive_an_outage[short-loaded]"),
     "upgrade": LAST_RELEASE + pytest("faults/test_rolling_upgrade.py"),
 }
 OTHER_STEPS = [
     *(Step(f"real-time/{name}", f"{command} --real-time --java", covers=("crates/", "tests/faults/")) for name, command in IN_REAL_TIME.items()),
     Step("real-time/tcp", pytest("lockstep/test_network.py::TestAsLinux") + " --real-time", covers=("tests/lockstep/",)),
     Step("real-time/cluster", f"{SEARCH} --only real-time,crashes,traffic,objects,logs --layout three-ha", covers=SIMULATION),
+    Step("real-time/soak", f"{SEARCH} --only real-time,soak,objects,hdfs,block-volumes --layout three-ha --steps 200", covers=SIMULATION),
     Step("seeds/cluster", f"{LAST_RELEASE}{SEARCH} --minutes 60", covers=SIMULATION),
     Step("seeds/replays", f"{LAST_RELEASE}{SEARCH} --runs 20 --steps 30 --twice", covers=SIMULATION),
     Step("seeds/namespace", f"{OM_SIM} --seconds 600", 1, covers=NAMESPACE),

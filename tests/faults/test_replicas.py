@@ -12,9 +12,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.harness import logs
+from tests.harness.disks import mounted
 from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import Objects
-from tests.harness.preload import Errors
 from tests.harness.prerequisites import Unavailable, require_programs
 
 PACKED = "ozonide.datanode.small.blocks.packed"
@@ -31,6 +31,7 @@ def decommission(cluster: Machines, *names: str) -> None:
     cluster.until("the decommissioning ends", is_done, lambda: (cluster.admin.report()[1], cluster.replica_states()))
 
 
+@pytest.mark.virtual
 def test_a_lagging_replica_replaces_no_complete_one(clusters, note):
     """All writers are away; the one that lagged returns first. Its replicas must not replace the complete ones."""
     containers = {"ozone.scm.pipeline.owner.container.count": 12, "ozone.scm.pipeline.per.metadata.disk": 12, "ozone.scm.datanode.pipeline.limit": 1}
@@ -59,9 +60,10 @@ def test_a_lagging_replica_replaces_no_complete_one(clusters, note):
     note(objects.verify())
 
 
+@pytest.mark.virtual
 def test_imported_replicas_are_packed_once_packing_is_enabled(clusters, note):
     """Datanodes that do not pack small blocks import packed replicas, and begin to pack at a restart."""
-    cluster = machines(clusters, {"hdds.datanode.block.deleting.service.interval": "2s"}, datanodes=6, on_images=False)
+    cluster = machines(clusters, datanodes=6, on_images=False)
     cluster.begin()
     objects, old, new = Objects(cluster), cluster.datanodes[:3], cluster.datanodes[3:]
     objects.put([4096] * 1000)
@@ -132,6 +134,7 @@ def slowest_read(cluster: Machines, names: list[str], seconds: float) -> float:
         began = time.monotonic()
         cluster.admin.run("fs", "-get", "-f", f"{BUCKET}/{name}", cluster.root / "work" / "read")
         slowest = max(slowest, time.monotonic() - began)
+        time.sleep(0.2)
     return slowest
 
 
@@ -144,17 +147,17 @@ def busiest_disk(cluster: Machines, names: list[str]) -> tuple[str, pathlib.Path
     before = {name: read_bytes(name) for name in cluster.datanodes}
     slowest_read(cluster, names, 2)
     name = max(cluster.datanodes, key=lambda name: read_bytes(name) - before[name])
-    return name, max((cluster.root / "data" / name).glob("disk*"), key=lambda disk: len(list(disk.rglob("*.block"))))
+    return name, max(sorted(cluster.root.glob(f"data/{name}-disk*/volume")), key=lambda disk: len(list(disk.rglob("*.block"))))
 
 
 @pytest.mark.parametrize("fault", ["removed", "eio"])
+@pytest.mark.virtual
 def test_no_read_waits_for_a_failed_disk(clusters, fault, note):
     """One of a datanode's two disks disappears, or fails every operation with EIO."""
-    cluster = machines(clusters, {"hdds.container.report.interval": "3s"}, on_images=False)
-    cluster.errors = Errors(cluster.root, cluster.datanodes)
-    cluster.errors.create()
+    cluster = machines(clusters, on_images=False)
+    disks = clusters.enter_context(mounted(cluster.root, [f"{name}-disk{n}" for name in cluster.datanodes for n in (1, 2)]))
     for name in cluster.datanodes:
-        cluster.configure(name, {"hdds.datanode.dir": ",".join(str(cluster.root / "data" / name / f"disk{n}") for n in (1, 2))})
+        cluster.configure(name, {"hdds.datanode.dir": ",".join(str(disks.points[f"{name}-disk{n}"] / "volume") for n in (1, 2))})
     cluster.begin()
     objects = Objects(cluster)
     for _ in range(3):
@@ -168,16 +171,17 @@ def test_no_read_waits_for_a_failed_disk(clusters, fault, note):
         shutil.rmtree(disk, ignore_errors=True)
     else:
         cluster.expect_errors(f"^{name}: .*Input/output error")
-        cluster.errors.begin(name, disk, "all")
+        disks.fail(disk.parent.name)
     after = slowest_read(cluster, names, READ_SECONDS)
     result = f"the slowest read takes {after:.2f} s, and {before:.2f} s before the fault"
     assert after <= 2 * before + READ_DELAY_MAX, result
     note(f"{result}; {objects.verify()}")
 
 
+@pytest.mark.virtual
 def test_decommissioning_ends_though_a_writer_never_returns(clusters, note):
     """Two writers are away until the pipeline is removed, and one never returns. A decommissioning still ends."""
-    cluster = machines(clusters, {"hdds.scm.replication.thread.interval": "8s"}, datanodes=5, on_images=False)
+    cluster = machines(clusters, datanodes=5, on_images=False)
     cluster.begin()
     objects, pipelines = Objects(cluster), cluster.admin.pipelines()
     objects.put([4096] * 50)

@@ -1,4 +1,4 @@
-/* Moves the time of day of a process by the nanoseconds in the file that TORTURE_CLOCK names (8 bytes, little endian), also while
+/* Moves the time of day of a process by the nanoseconds in the file that CLOCK_OFFSET_FILE names (8 bytes, little endian), also while
  * the process runs. Monotonic clocks are left alone, as a real jump leaves them. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -14,7 +14,7 @@ static volatile const int64_t *offset;
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 
 __attribute__((constructor)) static void open_offset(void) {
-  const char *path = getenv("TORTURE_CLOCK");
+  const char *path = getenv("CLOCK_OFFSET_FILE");
   real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (file < 0)

@@ -9,7 +9,7 @@ from typing import cast
 from tests.harness import hosts
 from tests.harness.clusters import Clusters
 from tests.harness.ports import HOST
-from tests.harness.preload import Clock, preloading
+from tests.harness.preload import Clock
 from tests.harness.prerequisites import Unavailable
 from tests.lockstep.control import is_virtual
 from tests.lockstep.network import VirtualNetwork
@@ -35,7 +35,7 @@ class RealClocks:
         """The words before a command that is to run on a machine."""
         script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
         uptime = ["--time", f"--boottime={self.extra_uptime[machine]}"] if self.extra_uptime[machine] else []
-        return ["unshare", "--mount", *uptime, "sh", "-c", script, str(self.root / f"{machine}.boot"), *preloading(machine, self.clock)]
+        return ["unshare", "--mount", *uptime, "sh", "-c", script, str(self.root / f"{machine}.boot"), *self.clock.launcher(machine)]
 
     def entered(self, _machine: str) -> contextlib.AbstractContextManager[None]:
         """The test shares a private loopback interface with the machine."""

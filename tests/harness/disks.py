@@ -44,7 +44,7 @@ def stop_threads(pid: int) -> None:
 
 
 class Disks:
-    """A file system in a file for each daemon, so that it can be full, read-only, broken or without power alone."""
+    """A file system in a file for each daemon, so that it can be full, frozen, broken or without power alone."""
 
     def __init__(self, root, names, size_bytes):
         self.root, self.namespace = root, contextlib.ExitStack()
@@ -63,17 +63,6 @@ class Disks:
                 file.truncate(self.size_bytes)
             run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1", image)
             self.mount(name)
-
-    def try_out(self):
-        """All that faults will do to a disk."""
-        name = next(iter(self.images))
-        self.fill(name, 0)
-        self.empty(name)
-        self.abort(name)
-        self.repair(name)
-        self.cut_power([name], [])
-        (self.points[name] / "probe").touch()
-        (self.points[name] / "probe").unlink()
 
     def mount(self, name):
         self.points[name].mkdir(parents=True, exist_ok=True)
@@ -119,11 +108,7 @@ class Disks:
             stop_threads(process.pid)
         try:
             for name in names:
-                descriptor = os.open(self.points[name], os.O_RDONLY)
-                try:
-                    fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH.to_bytes(4, sys.byteorder))
-                finally:
-                    os.close(descriptor)
+                self.fail(name)
         finally:
             for process in processes:
                 process.kill()
@@ -133,15 +118,14 @@ class Disks:
             self.unmount(name)
             self.mount(name)
 
-    def abort(self, name):
-        """The file system turns read-only under the daemon, as after an error of the disk."""
-        run("mount", "-o", "remount,abort", self.points[name])
-
-    def repair(self, name):
-        """What an administrator does then, while the daemon is down."""
-        self.unmount(name)
-        run("e2fsck", "-p", self.images[name], check=False)
-        self.mount(name)
+    def fail(self, name: str) -> None:
+        """Reads, writes and syncs return EIO."""
+        assert self.points[name].is_mount(), f"{self.points[name]} is not a file system of this test"
+        descriptor = os.open(self.points[name], os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH.to_bytes(4, sys.byteorder))
+        finally:
+            os.close(descriptor)
 
     def close(self):
         for name in self.images:
@@ -170,12 +154,8 @@ class VirtualDisks(Disks):
         for name in names:
             self.disks[name].cut_power()
 
-    def abort(self, name: str) -> None:
-        self.disks[name].fail(writes=errno.EROFS, syncs=errno.EROFS)
-
-    def repair(self, name: str) -> None:
-        self.disks[name].heal()
-        self.disks[name].cut_power()
+    def fail(self, name: str) -> None:
+        self.disks[name].fail(errno.EIO, errno.EIO, errno.EIO)
 
     def close(self) -> None:
         for disk in self.disks.values():

@@ -10,7 +10,6 @@ from tests.harness.configuration import read_site, write_site
 from tests.harness.disks import Disks, mounted
 from tests.harness.options import Options
 from tests.harness.ports import listens
-from tests.harness.preload import Errors
 from tests.harness.settings import FAST_FAILURE_DETECTION
 
 BUCKET = "/vol1/bucket1"
@@ -34,11 +33,7 @@ class Machines(Separate):
         self.options = options
         self.managers = [*self.scms, *self.oms]
         self.disks: Disks | None = None
-        self.errors: Errors | None = None
         write_site(self.conf, read_site(self.conf) | {"fs.defaultFS": f"ofs://{self.om}/"})
-
-    def launcher(self, name: str) -> list[str]:
-        return self.errors.launcher(name) if self.errors and name in self.errors.files else []
 
     def begin(self, datanodes: int = 3) -> None:
         """Starts a new cluster with the first `datanodes`, and creates the bucket."""

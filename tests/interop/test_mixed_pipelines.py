@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -12,7 +13,6 @@ import pytest
 from tests.harness import clients
 from tests.harness.clusters import Clusters
 from tests.harness.prerequisites import TARGET
-from tests.harness.process import run
 from tests.interop.deployment import Mixed
 from tests.interop.shell import Shell, connect
 from tests.interop.writer import Writer
@@ -23,7 +23,7 @@ KEYS_PER_STEP = 3
 STEP_SECONDS_MAX = 240
 CATCH_UP_SECONDS_MAX = 180
 LIST_PIPELINES = "admin pipeline list --json --state OPEN"
-LOAD = TARGET / "release/torture-load"
+CLIENT = TARGET / "release/simulation-client"
 SETTINGS = {
     "ozone.scm.datanode.pipeline.limit": 3,
     "ozone.scm.block.size": "16MB",
@@ -59,14 +59,21 @@ def pipelines_led_by(java: Shell, name: str) -> int:
     return sum(uuid == (row.get("leaderId") or {}).get("uuid") for row in pipelines_of_three(java.attempt(LIST_PIPELINES)))
 
 
+def compare_replicas(cluster: Mixed) -> dict[str, Any]:
+    _, volume, bucket = BUCKET.split("/")
+    with subprocess.Popen([CLIENT, cluster.conf], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+        print(json.dumps({"call": "compare_replicas", "volume": volume, "bucket": bucket}), file=client.stdin, flush=True)
+        return json.loads(client.stdout.readline())
+
+
 def await_equal_replicas(cluster: Mixed, since: float) -> float:
     """Waits until every key can be read from each datanode alone, with the same bytes. Returns the seconds since `since`."""
     while True:
-        done = run(LOAD, "--config", cluster.conf, "--compare-replicas", BUCKET.strip("/"), check=False)
+        reply = compare_replicas(cluster)
         seconds = time.monotonic() - since
-        if done.returncode == 0 and not (report := json.loads(done.stdout))["failed"] and not report["differing"]:
+        if (report := reply.get("value")) and not report["failed"] and not report["differing"]:
             return seconds
-        assert seconds <= CATCH_UP_SECONDS_MAX, f"replicas differ: {done.stdout[:1500]}{done.stderr[-800:]}"
+        assert seconds <= CATCH_UP_SECONDS_MAX, f"replicas differ: {reply!s:.2000}"
         time.sleep(1)
 
 
@@ -81,7 +88,7 @@ def verify_with_java_tool(java: Shell, key: str) -> None:
 @contextlib.contextmanager
 def under_load(clusters: Clusters, java_datanodes: int, settings: dict[str, Any]) -> Iterator[tuple[Mixed, Shell, Writer]]:
     """Starts a cluster and a writer. Afterwards it verifies every key and every replica."""
-    assert LOAD.exists(), "run `cargo build --release`"
+    assert CLIENT.exists(), "run `cargo build --release`"
     cluster = Mixed(clusters.binary, clusters.root, SETTINGS | settings)
     cluster.java -= set(cluster.datanodes[java_datanodes:])
     java = connect(clusters, clusters.start(cluster), "java")

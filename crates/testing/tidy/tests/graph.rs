@@ -14,8 +14,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("workspace-features", &[]),
     ("benches", &[]),
     ("lockstep", &[]),
-    ("simulation-client", &["ozone-client", "ozone-config"]),
-    ("torture", &["hdds-types", "ozone-client", "hdds-client", "om-proto", "ozone-config"]),
+    ("simulation-client", &["hdds-types", "hdds-client", "ozone-client", "ozone-config"]),
+    ("linearizability", &["ozone-client", "om-proto", "ozone-config"]),
     // frame
     ("ozone-config", &[]),
     ("ozone-daemon", &["ozone-config", "ozone-host", "ozone-metrics"]),

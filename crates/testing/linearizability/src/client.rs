@@ -14,8 +14,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
-use super::history::{Clock, History, NEVER, Operation};
-use super::state::{Action, Name, Value};
+use crate::history::{Clock, History, NEVER, Operation};
+use crate::state::{Action, Name, Value};
 
 /// The volume of every run.
 pub const VOLUME: &str = "linear";

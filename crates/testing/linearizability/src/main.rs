@@ -1,4 +1,4 @@
-//! `torture-linear`: see `torture::linear`.
+//! Runs the clients and the checker of the library for tests/faults/test_linearizability.py.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
+use linearizability::check::{Verdict, check};
+use linearizability::client::{VOLUME, World, client};
 use om_proto::Status;
 use ozone_client::bucket::NewBucket;
 use ozone_client::volume::NewVolume;
@@ -15,8 +17,6 @@ use ozone_client::{ClientError, OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
 use serde_json::json;
 use tokio::sync::watch;
-use torture::linear::check::{Verdict, check};
-use torture::linear::client::{VOLUME, World, client};
 
 /// Many clients on few names, and a judgement whether the Ozone Manager's answers have an order.
 ///

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::state::Action;
+use crate::state::Action;
 
 /// When nothing is known of an end.
 pub const NEVER: u64 = u64::MAX;

@@ -1,7 +1,6 @@
 """Kills the Ozone Manager (kill -9) under many clients that share a few names, and asks a checker whether all answers have an order."""
 
 import json
-import pathlib
 import random
 import subprocess
 import time
@@ -13,7 +12,6 @@ import pytest
 from tests.harness.cluster import Separate
 from tests.harness.clusters import Clusters
 from tests.harness.ports import listens
-from tests.torture.scenario import Scenario
 
 # Seconds between two kills.
 CALM = (0.3, 3)
@@ -58,17 +56,15 @@ def kill_oms(cluster: Separate, load: subprocess.Popen[str], seconds: float, dic
     return kills
 
 
-@pytest.mark.parametrize("scenario", [Scenario(10), Scenario(15, oms=3)], ids=["single", "replicated"], indirect=True)
-def test_the_namespace_is_linearizable(
-    clusters: Clusters, scenario: Scenario, programs: pathlib.Path, seed: int, pytestconfig: pytest.Config, note: Callable[[str], None]
-) -> None:
-    cluster = clusters.start(WithoutDatanodes(clusters.binary, clusters.root, SETTINGS, scenario.oms, datanodes=0))
-    sizes = ["--clients", pytestconfig.option.torture_clients, "--groups", pytestconfig.option.torture_groups]
-    command = [programs / "torture-linear", "--config", cluster.conf, "--seed", seed, *sizes]
+@pytest.mark.parametrize(("oms", "seconds"), [(1, 10), (3, 15)], ids=["single", "replicated"])
+def test_the_namespace_is_linearizable(clusters: Clusters, oms: int, seconds: float, seed: int, note: Callable[[str], None]) -> None:
+    """It runs in real time, because races between the OM's threads need them to run at once."""
+    cluster = clusters.start(WithoutDatanodes(clusters.binary, clusters.root, SETTINGS, oms, datanodes=0))
+    command = [clusters.binary.with_name("linearizability"), "--config", cluster.conf, "--seed", seed]
     load = clusters.enter_context(subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
     clusters.callback(load.kill)
     reply(load)
-    kills = kill_oms(cluster, load, scenario.seconds, random.Random(seed))
+    kills = kill_oms(cluster, load, seconds, random.Random(seed))
     print("quiesce", file=load.stdin, flush=True)
     assert load.stdin
     load.stdin.close()

@@ -10,8 +10,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::history::Operation;
-use super::state::State;
+use crate::history::Operation;
+use crate::state::State;
 
 /// Configurations at a time, at most; a history that needs more is not judged.
 const CONFIGURATIONS_MAX: usize = 500_000;

@@ -1,6 +1,6 @@
-use super::super::history::NEVER;
-use super::super::state::Action::{self, Delete, DeleteMany, List, Put, PutNew, Read, Rename};
 use super::*;
+use crate::history::NEVER;
+use crate::state::Action::{self, Delete, DeleteMany, List, Put, PutNew, Read, Rename};
 
 /// Operations as (call, end, action); an end of [`NEVER`] is an operation without an answer.
 fn history(all: &[(u64, u64, Action)]) -> Vec<Operation> {

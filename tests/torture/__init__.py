@@ -1,1 +1,0 @@
-"""Random faults under load."""
