@@ -1,1 +1,1 @@
-"""The life of one secure cluster: upgrade, faults and total loss, under load through every interface."""
+"""What the simulation cannot run: Java clients and QEMU on a cluster with Kerberos, through an upgrade, one of each fault, and a rebuild."""

@@ -27,7 +27,6 @@ FILES, OBJECTS = "/s3v/files", "/s3v/objects"
 DISK_SIZE, BLOCK_BYTES = 32 << 20, 4 << 20
 # The images are sparse. Earlier releases reserve 5 GB for each open container.
 MACHINE_DISK_BYTES = 128 << 30
-LIFECYCLE_DAY_SECONDS = 10
 PREFIXES = SERVICES | {"hdfs": "ozonide.hdfs", NBD: "ozonide.nbd"}
 SETTINGS: dict[str, object] = {
     **SECURE,
@@ -41,7 +40,6 @@ SETTINGS: dict[str, object] = {
     "ozonide.om.conversion.grace.period": "2m",
     # SCM restarts or fails over every few minutes, and would hardly ever delete a block or replicate a container.
     "hdds.scm.wait.time.after.safemode.exit": "1m",
-    "ozonide.s3.lifecycle.day": f"{LIFECYCLE_DAY_SECONDS}s",
 }
 
 

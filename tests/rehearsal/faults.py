@@ -1,7 +1,6 @@
 """The faults, one at a time, each with what docs/operate/failures.md allows it to cost."""
 
 import contextlib
-import itertools
 import math
 import random
 import shutil
@@ -51,38 +50,23 @@ def hdfs_failover(request: Request) -> float:
 
 
 class Faults:
-    """After the first round, the daemons of two machines and the NBD server are never restarted, so that their leaks would show."""
-
-    def __init__(self, load: Load, minutes: float) -> None:
-        self.load, self.site, self.timeline, self.minutes = load, load.site, load.timeline, minutes
+    def __init__(self, load: Load) -> None:
+        self.load, self.site, self.timeline = load, load.site, load.timeline
         self.random = random.Random(f"{self.site.options.seed} faults")
-        self.spared: list[str] = []
-        self.end = time.monotonic() + 60 * minutes
-        self.repeated = [self.crash, self.silence, self.full_disk, self.power_cut, self.gateway_crash]
 
-    def first_round(self) -> None:
-        faults = [*self.repeated, self.blackout, self.nbd_crash, self.hypervisor_reboot]
+    def inject_each(self) -> None:
+        faults = [self.crash, self.silence, self.full_disk, self.power_cut, self.gateway_crash, self.blackout, self.nbd_crash, self.hypervisor_reboot]
         for fault in self.random.sample(faults, len(faults)):
-            self.inject(fault)
-
-    def further_rounds(self) -> None:
-        self.spared = [self.random.choice(STORAGE[:3]), machine_of(self.random.choice(S3_GATEWAYS))]
-        rounds = (self.random.sample(self.repeated, len(self.repeated)) for _ in itertools.count())
-        for fault in itertools.takewhile(lambda _: time.monotonic() < self.end, itertools.chain.from_iterable(rounds)):
-            self.inject(fault)
-
-    def inject(self, fault: Callable[[], contextlib.AbstractContextManager[None]]) -> None:
-        with fault():
-            time.sleep(self.random.uniform(HOLD_SECONDS_MIN, min(HOLD_SECONDS_MAX, HOLD_SECONDS_MIN + 3 * self.minutes)))
-        time.sleep(latency.RECOVERY_SECONDS)
-        self.load.await_progress()
+            with fault():
+                time.sleep(self.random.uniform(HOLD_SECONDS_MIN, HOLD_SECONDS_MAX))
+            time.sleep(latency.RECOVERY_SECONDS)
+            self.load.await_progress()
 
     @contextlib.contextmanager
     def hit(self, kind: str, is_silent: bool = False, kills: bool = False) -> Iterator[tuple[str, list[str]]]:
         """Chooses a machine, most often a leader's. The fault lasts until its daemons are ready again."""
         leaders = {"OM": machine_of(self.site.leader("ozoneManagers")), "SCM": machine_of(self.site.leader("scms"))}
-        choices = [*self.random.sample([*leaders.values(), self.random.choice(STORAGE[3:])], 3), *self.random.sample(STORAGE, len(STORAGE))]
-        machine = next(it for it in choices if not (kills and it in self.spared))
+        machine = self.random.choice([*leaders.values(), self.random.choice(STORAGE[3:])])
         daemons, roles = self.site.daemons_on(machine), [f"{service} leader" for service, leader in leaders.items() if leader == machine]
         with self.timeline.event(kind, ", ".join([machine, *roles]), one_away(self.site, daemons, is_silent, is_converting=True), (ADMIN,)):
             yield machine, daemons
@@ -134,7 +118,7 @@ class Faults:
     @contextlib.contextmanager
     def gateway_crash(self) -> Iterator[None]:
         """Only the S3 requests fail that reach the gateway before the load balancer has noticed."""
-        machine = self.random.choice([it for it in map(machine_of, S3_GATEWAYS) if it not in self.spared])
+        machine = machine_of(self.random.choice(S3_GATEWAYS))
         s3, hdfs = self.site.daemons_on(machine)
         with self.timeline.event("gateway crash", hdfs, hdfs_failover), contextlib.ExitStack() as stack:
             with self.timeline.event("gateway crash", s3, waiting(), (S3,)):

@@ -1,18 +1,14 @@
-"""Snapshots, lifecycle rules, conversions, backups and container closing, which run beside the load and have to show that they worked."""
+"""Snapshots, conversions and container closing, which change how the clients reach their data. Each has to show that it worked."""
 
-import collections
 import dataclasses
 import json
 import time
 from collections.abc import Callable
 from typing import Any
 
-from tests.harness import manual
 from tests.harness.objects import digest
-from tests.rehearsal.clients import S3Client
-from tests.rehearsal.cluster import FILES, LIFECYCLE_DAY_SECONDS, OBJECTS
-from tests.rehearsal.ledger import Version
-from tests.rehearsal.timeline import ADMIN, S3
+from tests.rehearsal.cluster import FILES, OBJECTS
+from tests.rehearsal.timeline import ADMIN
 from tests.rehearsal.workloads import EVERY_INTERFACE, Load, Worker
 
 
@@ -92,34 +88,6 @@ class Snapshots(Feature):
                 self.read_key(snapshot, key)
 
 
-class Lifecycle(Feature):
-    """Keys with the rule's prefix expire, neither early nor late. The bucket's other keys are those of a client, which misses none."""
-
-    PROOFS = ("keys expired",)
-    PAUSE_SECONDS = 2
-    DAYS = 3
-    # A key is due at the next midnight, and a scan may have to be repeated after a fault.
-    LATE_SECONDS = (DAYS + 1) * LIFECYCLE_DAY_SECONDS + 60
-
-    def __init__(self, load: Load) -> None:
-        super().__init__(load)
-        self.keys: collections.deque[Version] = collections.deque()
-        rule = f"<ID>tmp</ID><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter><Expiration><Days>{self.DAYS}</Days></Expiration>"
-        S3Client(self.site).request("PUT", f"/{OBJECTS}?lifecycle", f"<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>".encode())
-
-    def step(self) -> None:
-        self.keys.append(key := self.write(S3, f"{OBJECTS}/tmp/{next(self.ledger.numbers)}", 20_000))
-        self.ledger.versions[key.name].append(Version(key.name, 0, None, 0, key.began + self.DAYS * LIFECYCLE_DAY_SECONDS))
-        self.read(S3, self.random.choice(self.keys).name)
-        while self.keys and self.read(S3, self.keys[0].name) is None:
-            self.keys.popleft()
-            self.counts["keys expired"] += 1
-        # Nothing expires while the OMs are away, or during the hold after a rebuild.
-        outages = [event.ended for event in self.timeline.events if event.kind in ("blackout", "rebuild")]
-        if self.keys and time.monotonic() > max([self.keys[0].acknowledged, *outages]) + self.LATE_SECONDS:
-            self.timeline.violate("a key has not expired", self.keys.popleft().name)
-
-
 class Conversions(Feature):
     """Converts the keys that the clients use to erasure coding and back."""
 
@@ -162,38 +130,3 @@ class Closings(Feature):
     def step(self) -> None:
         self.site.admin.close_containers(with_archive=True)
         self.counts["containers closed"] = [*self.site.admin.containers().values()].count("CLOSED")
-
-
-class Backups(Feature):
-    """The blocks of a protected backup outlast the deletions and conversions since."""
-
-    PROOFS = ("backups taken", "backups tested")
-    PAUSE_SECONDS = 30
-    PROTECTION_SECONDS = 150
-
-    def __init__(self, load: Load) -> None:
-        super().__init__(load)
-        self.began: float | None = None
-
-    def follow(self, heading: str) -> None:
-        values = {manual.BACKUP: self.site.backup, "7d": f"{self.PROTECTION_SECONDS}s"}
-        for _, *words in manual.commands("recover/backup.md", heading):
-            self.command(*(values.get(word, word) for word in words))
-
-    def step(self) -> None:
-        began, self.began = self.began, None
-        # A rebuilt SCM has forgotten the protection.
-        if began and time.monotonic() < began + self.PROTECTION_SECONDS / 2 and not began < self.timeline.loss[0] < time.monotonic():
-            try:
-                self.follow("Test a backup")
-            except RuntimeError as error:
-                # Without a fault, any failure is a violation.
-                if str(error).startswith("exit code 1:"):
-                    self.timeline.violate("a backup lacks data", str(error))
-                raise
-            self.counts["backups tested"] += 1
-        else:
-            began = time.monotonic()
-            self.follow("Take a backup")
-            self.began = began
-            self.counts["backups taken"] += 1

@@ -7,5 +7,4 @@ PHASES = ("upgrade", "faults", "rebuild")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     add = parser.getgroup("rehearsal", "Ozonide: tests/rehearsal").addoption
-    add("--rehearsal-minutes", type=float, default=45, metavar="N", help="duration of the faults; each kind occurs at least once")
     add("--rehearsal-skip", action="append", default=[], choices=PHASES, help="a phase to leave out while debugging; repeatable")

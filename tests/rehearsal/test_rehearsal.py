@@ -1,6 +1,6 @@
 """tests/run -s tests/rehearsal --previous OLD_OZONE --seed N
 
-Needs root, an MIT KDC, Java, QEMU and an idle machine, and takes about 70 minutes. All violations are reported at the end.
+Needs root, an MIT KDC, Java, QEMU and an idle machine. All violations are reported at the end.
 """
 
 import contextlib
@@ -16,26 +16,19 @@ from tests.harness.prerequisites import require_programs
 from tests.rehearsal.clients import java_sleeps
 from tests.rehearsal.cluster import Site
 from tests.rehearsal.faults import Faults
-from tests.rehearsal.features import Backups, Closings, Conversions, Feature, Lifecycle, Snapshots
+from tests.rehearsal.features import Closings, Conversions, Feature, Snapshots
 from tests.rehearsal.procedures import Operator
-from tests.rehearsal.resources import Resources
 from tests.rehearsal.timeline import Timeline
 from tests.rehearsal.workloads import Load
 
 pytestmark = pytest.mark.hosts
 
 # Long enough for deletions to reach the datanodes after the hold.
-AFTERMATH_SECONDS_MAX = 180
+AFTERMATH_SECONDS = 180
 
 
-def run_faults(load: Load, features: list[Feature], minutes: float, note: Callable[[str], None]) -> None:
-    resources, faults = Resources(load), Faults(load, minutes)
-    # The first third is the warm-up.
-    warm = time.monotonic() + 60 * minutes / 3
-    faults.first_round()
-    warm = max(warm, time.monotonic())
-    faults.further_rounds()
-    print(resources.judge(warm))
+def run_faults(load: Load, features: list[Feature], note: Callable[[str], None]) -> None:
+    Faults(load).inject_each()
     counts = {what: count for feature in features for what, count in feature.counts.items()}
     note(", ".join(f"{count} {what}" for what, count in counts.items()))
     for what in (what for what, count in counts.items() if not count):
@@ -44,7 +37,7 @@ def run_faults(load: Load, features: list[Feature], minutes: float, note: Callab
 
 def test_a_cluster_survives_upgrade_faults_and_total_loss(clusters: Clusters, request: pytest.FixtureRequest, note: Callable[[str], None]) -> None:
     """Nothing acknowledged is lost but the rebuild's last 2 s, no wrong byte is read, and a fault explains every stall and error."""
-    skipped, minutes = request.config.option.rehearsal_skip, request.config.option.rehearsal_minutes
+    skipped = request.config.option.rehearsal_skip
     first = clusters.binary if "upgrade" in skipped else request.getfixturevalue("previous")
     require_programs("qemu-nbd", "javac", "curl")
     apache_hdfs.resolved(hadoop_jars.CLIENT_POM)
@@ -62,13 +55,13 @@ def test_a_cluster_survives_upgrade_faults_and_total_loss(clusters: Clusters, re
                     operator.roll(step, program)
                 operator.finalize()
             snapshots.is_rotating = True
-            load.start(*(features := [Lifecycle(load), Conversions(load), Backups(load)]))
+            load.start(conversions := Conversions(load))
             if "faults" not in skipped:
-                run_faults(load, [snapshots, closings, *features], minutes, note)
+                run_faults(load, [snapshots, closings, conversions], note)
                 operator.verify("after the faults")
             if "rebuild" not in skipped:
                 operator.rebuild()
-                time.sleep(min(AFTERMATH_SECONDS_MAX, 10 * minutes))
+                time.sleep(AFTERMATH_SECONDS)
             operator.verify("at the end")
             operator.await_health()
             load.stop()
