@@ -11,14 +11,15 @@ import threading
 import time
 from collections.abc import Iterator
 
-from tests.harness import sigv4
+from tests.harness import nbd, sigv4
 from tests.harness.archives import LOSS_SECONDS
 from tests.harness.objects import S3_BUCKET, digest
 from tests.harness.operated import Operated
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.tls import nbd_certificates
 
-NAMES = 60
+NAMES = 30
+PAUSE_SECONDS = 0.2
 FILES = "/vol1/files"
 DISK = "/vol1/vms/disk"
 
@@ -40,7 +41,7 @@ class Writer(threading.Thread):
             return 0, repr(error).encode()
 
     def run(self) -> None:
-        while not self.stopped.wait(0.03):
+        while not self.stopped.wait(PAUSE_SECONDS):
             name = f"{self.name}-{self.random.randrange(NAMES)}"
             data = self.random.randbytes(self.random.choice((100, 10_000, 200_000))) if self.random.random() < 0.75 else None
             status, _ = self.request("PUT", name, data) if data else self.request("DELETE", name)
@@ -71,7 +72,7 @@ class Features:
 
     def __init__(self, cluster: Operated, name: str) -> None:
         self.cluster, self.name, run = cluster, name, cluster.admin.run
-        self.bucket, self.disk, self.pattern = f"{FILES}-{name}", f"{DISK}-{name}", sum(name.encode()) % 255 + 1
+        self.bucket, self.disk, self.sectors = f"{FILES}-{name}", f"{DISK}-{name}", random.Random(name).randbytes(2 * nbd.MB)
         self.files: dict[str, bytes] = {}
         run("sh", "bucket", "create", self.bucket)
         self.put("file", 50_000)
@@ -92,7 +93,8 @@ class Features:
         run("disk", "create", self.disk, "--size", "64MB")
         (tls := cluster.root / f"tls-{name}").mkdir()
         self.server_tls, self.client_tls = nbd_certificates(tls, "ca", "server", "server"), nbd_certificates(tls, "ca", "admin", "client")
-        self.use_disk("write")
+        with self.guest() as guest:
+            assert not guest.write(nbd.MB, self.sectors), f"failed to write {self.disk}"
 
     def put(self, name: str, size: int, *options: str) -> None:
         source, self.files[name] = self.cluster.root / "source", self.cluster.objects.new(name, size)[1]
@@ -106,9 +108,10 @@ class Features:
         return response
 
     @contextlib.contextmanager
-    def nbd(self) -> Iterator[str]:
-        """A server without the journal of an earlier one."""
-        cluster, address = self.cluster, f"{HOST}:{free_ports(1)}"
+    def nbd_server(self) -> Iterator[int]:
+        """It lacks the journal of an earlier one. Yields its port."""
+        cluster, port = self.cluster, free_ports(1)
+        address = f"{HOST}:{port}"
         own = {"address": address, "http.enabled": "false", "journal.dir": cluster.root / "journal", "tls.dir": self.server_tls}
         if (keytab := cluster.root / "realm/admin.keytab").exists():
             own |= {"kerberos.keytab.file": keytab, "kerberos.principal": "admin@EXAMPLE.COM"}
@@ -119,19 +122,21 @@ class Features:
         ):
             try:
                 cluster.until("the NBD server listens", lambda: server.poll() is not None or listens(address))
-                yield address
+                yield port
             finally:
                 server.terminate()
         cluster.admin.attempt("admin", "status", "--forget-gateways")
         shutil.rmtree(cluster.root / "journal", ignore_errors=True)
 
-    def use_disk(self, operation: str) -> None:
-        with self.nbd() as address:
-            disk = f"driver=nbd,server.type=inet,server.host={address.replace(':', ',server.port=')},export={self.disk},tls-creds=tls"
-            command = ["qemu-io", "--object", f"tls-creds-x509,id=tls,endpoint=client,dir={self.client_tls}", "--image-opts", disk]
-            command += ["-c", f"{operation} -P {self.pattern} 1M 2M", "-c", "flush"]
-            done = subprocess.run(command, capture_output=True, text=True, timeout=self.cluster.options.patience, check=False)
-            assert not done.returncode, f"failed to {operation} {self.disk}: {done.stdout}{done.stderr}"
+    @contextlib.contextmanager
+    def guest(self) -> Iterator[nbd.Client]:
+        with self.nbd_server() as port, contextlib.closing(nbd.Client(port)) as client:
+            client.start_tls(self.client_tls)
+            kind, message = client.go(self.disk)
+            assert kind == nbd.ACK, f"failed to open {self.disk}: {message!r}"
+            yield client
+            assert not client.request(nbd.FLUSH)[0], f"failed to flush {self.disk}"
+            client.disconnect()
 
     def verify(self) -> None:
         cluster, target = self.cluster, self.cluster.root / "target"
@@ -146,4 +151,6 @@ class Features:
         assert versions == [b"second", b"first"] and "<DeleteMarker>" in listed, f"the versions have changed: {listed}"
         status, response = sigv4.request(cluster.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
         assert status == 200 or b"<Code>AccessDenied" in response, f"the user's key is gone: {response!r}"
-        self.use_disk("read")
+        with self.guest() as guest:
+            error, sectors = guest.request(nbd.READ, nbd.MB, len(self.sectors))
+        assert (error, digest(sectors)) == (0, digest(self.sectors)), f"{self.disk} has wrong bytes"

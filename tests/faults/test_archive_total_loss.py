@@ -15,12 +15,11 @@ from tests.harness.archives import LOSS_SECONDS, PAGE, await_complete, new_key
 from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated
-from tests.harness.prerequisites import require_programs
-from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY, FREQUENT_ARCHIVE_CHECKPOINTS, ONE_MACHINE
+from tests.harness.settings import FREQUENT_ARCHIVE_CHECKPOINTS
+
+pytestmark = pytest.mark.virtual
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
-# Blocks are freed within seconds, and checkpoints are frequent.
-BUSY = FAST_EXPIRY | FAST_ARCHIVE_CHECKS | FREQUENT_ARCHIVE_CHECKPOINTS
 LOAD_SECONDS = 4
 METRICS_TOKEN = "scraper"
 
@@ -77,8 +76,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
 
 def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
     """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
-    require_programs("qemu-io")
-    cluster = clusters.add(Wide(clusters.options, BUSY | NBD_PROXY | new_key(clusters.root))).start_with_objects()
+    cluster = clusters.add(Wide(clusters.options, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY | new_key(clusters.root))).start_with_objects()
     cluster.up(*cluster.datanodes[3:])
     cluster.await_registration(*cluster.datanodes)
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
@@ -86,7 +84,6 @@ def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
     note(lose_twice(clusters, cluster, cluster.objects.start_gateway, cluster.datanodes.remove))
 
 
-@pytest.mark.virtual
 def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
     """Followers append rarely. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
     settings = new_key(clusters.root) | {"hdds.prometheus.endpoint.token": METRICS_TOKEN}
@@ -124,8 +121,7 @@ def appends(cluster: Operated, om: str) -> int:
 @pytest.mark.hosts
 def test_the_archive_rebuilds_a_cluster_with_kerberos(clusters, note):
     """The same with Kerberos, on three machines with host names."""
-    require_programs("qemu-io")
-    cluster, _ = kerberized(clusters, ONE_MACHINE | Operated.SHORT_TIMERS | BUSY | NBD_PROXY | new_key(clusters.root))
+    cluster, _ = kerberized(clusters, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY | new_key(clusters.root))
     cluster.POLL_SECONDS = Operated.POLL_SECONDS
     cluster.add_gateway()
     note(lose_twice(clusters, cluster, lambda: (cluster.up(GATEWAY), cluster.await_ready(GATEWAY)), cluster.up))

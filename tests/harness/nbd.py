@@ -5,6 +5,7 @@ import json
 import pathlib
 import re
 import socket
+import ssl
 import struct
 import subprocess
 import tempfile
@@ -177,6 +178,14 @@ class Client:
             body = self.receive(length)
             if kind == ACK or kind > REPLY_ERROR:
                 return kind, body
+
+    def start_tls(self, certificates: pathlib.Path) -> None:
+        """`certificates` is a client's directory of `nbd_certificates`."""
+        assert self.option(5)[0] == ACK, "the server has rejected TLS"
+        context = ssl.create_default_context(cafile=certificates / "ca-cert.pem")
+        context.load_cert_chain(certificates / "client-cert.pem", certificates / "client-key.pem")
+        self.socket = context.wrap_socket(self.socket, server_hostname=self.socket.getpeername()[0])
+        self.input = self.socket.makefile("rb")
 
     def go(self, name: str) -> tuple[int, bytes]:
         return self.option(7, struct.pack(">I", len(name.encode())) + name.encode() + b"\0\0")
