@@ -40,6 +40,8 @@ class Feature:
     CHANCE: ClassVar[float] = 0.3
     # Features that it brings along. They are configured and started before it.
     NEEDS: ClassVar[tuple[str, ...]] = ()
+    # Features that test it best. Most of the seeds that have it also have these.
+    PREFERS: ClassVar[tuple[str, ...]] = ()
     # Features with a lower one are configured and started first. It must not be below that of a feature that it needs.
     ORDER: ClassVar[int] = 0
     # Features that it cannot be combined with.

@@ -10,17 +10,21 @@ from typing import Literal
 from tests.harness import latency
 from tests.harness.deployed import machine_of
 from tests.lockstep import control
+from tests.simulation import catalog
 from tests.simulation.catalog import Feature
-from tests.simulation.oracle.latency import OUTAGE, RECOVERY_SECONDS
+from tests.simulation.oracle.latency import OUTAGE, RECOVERY_SECONDS, Disturbance, Kind
 from tests.simulation.outcomes import Inapplicable
 
 # Around the timeouts of elections, connections and heartbeats, and those after which a datanode is stale and dead.
-DURATION_WEIGHTS = {0.05: 10, 1.5: 20, 7: 35, 35: 15, 100: 3, 400: 1.5, 700: 0.5}
-AIM_SECONDS_MAX = 5
+DURATION_WEIGHTS = {0.05: 10, 1.5: 22, 7: 35, 30: 10, 60: 5, 120: 2, 400: 1, 700: 0.3}
+AIM_SECONDS_MAX = 3
+HEARTBEAT_SECONDS = 30
 # Until `status` names a daemon that is away, which takes "about 15 s", and one whose disk has a fault, which takes two heartbeats.
-NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 60
+NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 2 * HEARTBEAT_SECONDS
 # As in deploy/systemd.
 RESTART_SECONDS = 5
+# The features whose faults leave the disks as they were.
+TRANSIENT_FAULTS = ("crashes", "hangs", "network", "outages", "power")
 
 
 def duration(choice: random.Random) -> float:
@@ -33,14 +37,23 @@ class Fault(Feature):
     ROLE = "fault"
 
     def choose_daemon(self, choice: random.Random, among: Iterable[str] | None = None) -> str:
-        """One that runs, on a machine without a fault. The loss of a gateway excuses much, so it is rare."""
+        """One that runs, on a machine without a fault. Leaders are likely. The loss of a gateway excuses much, so it is rare."""
         names = [name for name in among or self.site.daemons if name in self.site.processes and machine_of(name) not in self.run.faulty_machines]
         if not names:
             raise Inapplicable
-        return choice.choices(names, [0.3 if name in self.site.gateways else 1 for name in names])[0]
+        leaders = self.run.leaders if self.site.layout.is_ha else []
+        return choice.choices(names, [0.3 if name in self.site.gateways else 3 if name in leaders else 1 for name in names])[0]
 
     def choose_storage_daemon(self, choice: random.Random) -> str:
         return self.choose_daemon(choice, [*self.site.scms, *self.site.oms, *self.site.datanodes])
+
+    def choose_group(self, choice: random.Random) -> list[str]:
+        """Daemons without which a service has no majority."""
+        site = self.site
+        group = choice.choice([site.datanodes, site.datanodes[:2], site.oms, site.scms, [*site.scms, *site.oms, *site.datanodes]])
+        if self.run.faulty_machines or not (running := [name for name in group if name in site.processes]):
+            raise Inapplicable
+        return running
 
     def neighbors(self, name: str) -> list[str]:
         """The running daemons of its machine, with itself."""
@@ -55,17 +68,18 @@ class Fault(Feature):
         return latency.FAILOVER_SECONDS * has_manager + latency.WRITE_SECONDS * has_datanode
 
     @contextlib.contextmanager
-    def hitting(self, what: str, names: list[str], stall: float | None = None) -> Iterator[None]:
+    def hitting(self, what: str, names: list[str], stall: float | None = None, kind: Kind = "exit") -> Iterator[Disturbance]:
         """By default it may cost as much as the absence of these daemons."""
         machines = {machine_of(name) for name in names}
         if machines & self.run.faulty_machines:
             raise Inapplicable
         recovery = RECOVERY_SECONDS if 2 * len(set(self.site.scms) & set(names)) >= len(self.site.scms) else latency.RECOVERY_SECONDS
+        stall = self.stall_without(names) if stall is None else stall
         self.run.faulty_machines |= machines
         try:
-            with self.run.disturbance(f"{what} ({' '.join(names)})", self.stall_without(names) if stall is None else stall, machines, recovery) as it:
+            with self.run.disturbance(f"{what} ({' '.join(names)})", stall, machines, recovery, kind) as it:
                 it.daemons = names
-                yield
+                yield it
         finally:
             self.run.faulty_machines -= machines
 
@@ -75,6 +89,7 @@ class Fault(Feature):
         events: dict[Literal["send", "sync", "output"], int] = {"send": 30, "sync": 8, "output": 4}
         event = choice.choice(list(events))
         count, child = choice.randint(1, events[event]), self.site.processes[name].child
+        self.run.burst()
         if control.stop_at(child.pid, event, count, timeout=AIM_SECONDS_MAX):
             self.run.log(f"{name} is at {event} {count}")
         yield
@@ -108,6 +123,14 @@ class Fault(Feature):
                 if not self.site.processes[name].alive():
                     self.run.log(f"restarting {name}, which has exited")
                     self.site.up(name)
+
+    def admit_fault(self, choice: random.Random) -> None:
+        """In the middle of a procedure: injects one of the plan's transient faults, if it has any, and waits for the recovery."""
+        if actions := [it for name in TRANSIENT_FAULTS if name in self.run.features for it in catalog.actions(name)]:
+            (name, method), earlier = choice.choice(actions).split("."), len(self.run.latency.disturbances)
+            with contextlib.suppress(Inapplicable):
+                getattr(self.run.features[name], method)(choice)
+            time.sleep(max((it.recovery for it in self.run.latency.disturbances[earlier:]), default=0))
 
     def expect_errors(self, names: list[str], patterns: Iterable[str]) -> None:
         self.site.expect_errors(*(f"^{name}: .*({pattern})" for pattern in patterns for name in names))

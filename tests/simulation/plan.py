@@ -1,22 +1,33 @@
 """What a seed decides before its run. A plan is stored as JSON, and stays valid when the generator changes."""
 
 import dataclasses
+import itertools
 import json
+import math
 import pathlib
 import random
-from collections.abc import Collection, Sequence
+import sys
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import NamedTuple, Self
 
 from tests.simulation import catalog
 from tests.simulation.layouts import CORES, DISK_GIGABYTES, LAYOUTS
 
-STEPS = 100
+STEPS = 120
 # The feature with which a plan runs without the library.
 REAL_TIME = "real-time"
-# Of the steps that draw no fault and no operator.
-CLIENT_SHARE = 0.92
-# Most steps follow at once, so that they meet a failover or a restart. The long pauses let the services run.
-PAUSE_WEIGHTS = {0: 50, 0.01: 15, 0.2: 15, 2: 10, 15: 3, 70: 0.7, None: 10}
+# Of the steps that are faults or procedures.
+DISTURBANCE_SHARE = 0.08
+# Each draw of one of these lowers its weight by this factor.
+REDRAW_FACTOR = 0.3
+# A plan has at least so many features with these roles.
+FEATURES_MIN: dict[catalog.Role, int] = {"client": 2, "fault": 2}
+# Of a feature that another one of the plan prefers.
+PREFERRED_CHANCE = 0.6
+# Of the seeds in which one fault comes again and again, and of the turns that it takes there.
+REPEATING_SHARE, REPEATED_SHARE = 0.15, 0.7
+# Most steps follow at once, so that they meet a failover or a restart. The services run during faults and recoveries.
+PAUSE_WEIGHTS = {0: 50, 0.01: 15, 0.2: 15, 2: 10, 15: 1, 70: 0.1, None: 10}
 
 
 class Step(NamedTuple):
@@ -87,15 +98,20 @@ def generate(seed: int, scope: Scope) -> Plan:
         has_programs = set(feature.PROGRAMS) <= set(scope.programs)
         return feature.fits(LAYOUTS[layout]) and has_programs and name not in scope.excluded and not (keeps_defaults and feature.SETTINGS)
 
+    def extend(features: list[str], name: str) -> list[str]:
+        extended = catalog.with_needs([*features, name])
+        conflicts = any(known[it].excludes(known[other]) for it in extended for other in extended)
+        return extended if all(map(is_possible, extended[len(features) :])) and not conflicts else features
+
     features = required
     # Each feature has its own draw, so that a new one changes only the seeds that have it.
-    draws = {name: random.Random(f"{seed} {name}").random() / feature.CHANCE for name, feature in known.items() if feature.CHANCE}
-    for name in sorted(draws, key=draws.__getitem__):
-        extended = catalog.with_needs([*features, name])
-        is_first_client = _with_role([name], "client") and not _with_role(features, "client")
-        conflicts = any(known[it].excludes(known[other]) for it in extended for other in extended)
-        if (draws[name] < 1 or is_first_client) and all(map(is_possible, extended[len(features) :])) and not conflicts:
-            features = extended
+    draws = {name: random.Random(f"{seed} {name}").random() for name, feature in known.items() if feature.CHANCE}
+    for name in sorted(draws, key=lambda it: draws[it] / known[it].CHANCE):
+        is_lacking = any(_with_role([name], role) and len(_with_role(features, role)) < count for role, count in FEATURES_MIN.items())
+        if draws[name] < known[name].CHANCE or is_lacking:
+            features = extend(features, name)
+    for name in [name for feature in features for name in known[feature].PREFERS if draws[name] < PREFERRED_CHANCE]:
+        features = extend(features, name)
     return Plan(
         schedule=seed,
         layout=layout,
@@ -112,14 +128,33 @@ def _with_role(features: list[str], *roles: catalog.Role) -> list[str]:
     return [name for name in features if catalog.features()[name].ROLE in roles and catalog.actions(name)]
 
 
+def _shares(features: list[str], favor: Callable[[], float] = lambda: 1) -> dict[str, float]:
+    """Of their actions. Each feature has the same in all."""
+    weights = [{it: action.weight * favor() for it, action in catalog.actions(name).items()} for name in features]
+    return {action: weight / sum(own.values()) for own in weights for action, weight in own.items()}
+
+
+def _draw(choice: random.Random, shares: dict[str, float]) -> str:
+    return choice.choices(list(shares), list(shares.values()))[0]
+
+
+def _disturbances(choice: random.Random, features: list[str]) -> Iterator[str]:
+    """They take nearly all of a run's time. So a seed either varies them, or repeats one fault on purpose."""
+    shares, faults = _shares(_with_role(features, "fault", "operator")), _shares(_with_role(features, "fault"))
+    repeated = _draw(choice, faults) if faults and choice.random() < REPEATING_SHARE else None
+    while shares:
+        yield (action := repeated if repeated and choice.random() < REPEATED_SHARE else _draw(choice, shares))
+        shares[action] = max(shares[action] * REDRAW_FACTOR, sys.float_info.min)
+
+
 def _steps(choice: random.Random, features: list[str], count: int) -> list[Step]:
-    clients, others = _with_role(features, "client"), _with_role(features, "fault", "operator")
-    # Each seed favors some actions, so that it repeats them often enough to reach a limit.
-    weights = {name: {it: action.weight * choice.choice([0.2, 1, 1, 5]) for it, action in catalog.actions(name).items()} for name in features}
-    steps = []
-    for _ in range(count if clients or others else 0):
-        feature = choice.choice((clients if choice.random() < CLIENT_SHARE else others) or clients or others)
-        action = choice.choices(list(weights[feature]), list(weights[feature].values()))[0]
-        pause = choice.choices(list(PAUSE_WEIGHTS), list(PAUSE_WEIGHTS.values()))[0]
-        steps.append(Step(action, choice.getrandbits(32), pause, is_concurrent=choice.random() < (0.75 if feature in others else 0.3)))
-    return steps
+    # Each seed favors some requests, so that it repeats them often enough to reach a limit.
+    requests = _shares(_with_role(features, "client"), lambda: choice.choice([0.2, 1, 1, 5]))
+    actions = list(itertools.islice(_disturbances(choice, features), math.ceil(count * DISTURBANCE_SHARE) if requests else count))
+    actions += [_draw(choice, requests) for _ in range(count - len(actions) if requests else 0)]
+    choice.shuffle(actions)
+    pauses = choice.choices(list(PAUSE_WEIGHTS), list(PAUSE_WEIGHTS.values()), k=len(actions))
+    return [
+        Step(action, choice.getrandbits(32), pause, is_concurrent=choice.random() < (0.3 if action in requests else 0.9))
+        for action, pause in zip(actions, pauses, strict=True)
+    ]

@@ -23,7 +23,6 @@ from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.site import COMMAND_SECONDS_MAX, kind
 
 T = TypeVar("T")
-HEARTBEAT_SECONDS = 30
 # For what takes a few heartbeats.
 WAIT_SECONDS_MAX = 180
 # The digit of the machine for further daemons.
@@ -31,7 +30,7 @@ SPARE = 6
 
 
 class Procedure(Fault):
-    """No fault runs beside an action, which leaves all daemons ready."""
+    """An action meets only the faults that it admits, and leaves all daemons ready."""
 
     ROLE, NEEDS, ORDER = "operator", ("truth",), 6
 

@@ -13,7 +13,8 @@ from typing import TypeVar, cast
 
 from tests.simulation import known
 from tests.simulation.catalog import Feature
-from tests.simulation.oracle.latency import RECOVERY_SECONDS, UNDISTURBED_SECONDS_MAX, Disturbance, Latency
+from tests.simulation.load import Load
+from tests.simulation.oracle.latency import RECOVERY_SECONDS, UNDISTURBED_SECONDS_MAX, Disturbance, Kind, Latency, Limit
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
 from tests.simulation.plan import Plan
 from tests.simulation.site import Site
@@ -27,6 +28,10 @@ class Run:
         self.features: dict[str, Feature] = {}
         self.latency = Latency()
         self.faulty_machines: set[str] = set()
+        # The OM and the SCM that have led when an operator last looked.
+        self.leaders: list[str] = []
+        self.loads: list[Load] = []
+        site.on_start = self.burst
         # The daemons that do not work, and from when on `status` must name each.
         self.impaired: dict[str, float] = {}
         # What stays on each disk after `Feature.delete_all`, such as locked objects.
@@ -82,7 +87,7 @@ class Run:
         return thread
 
     def repeat(self, name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
-        """Background load until the steps end, so that every fault meets requests."""
+        """Repeats it at a steady pace until the steps end."""
         choice = random.Random(f"{self.plan.schedule} {name}")
 
         def loop() -> None:
@@ -91,8 +96,16 @@ class Run:
 
         self.spawn(name, loop)
 
+    def load(self, name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
+        """Like `repeat`, for requests that are to meet the beginning and the end of each disturbance, and each start of a daemon."""
+        self.loads.append(Load(self, name, mean_seconds, work))
+
+    def burst(self) -> None:
+        for load in () if self.steps_have_ended.is_set() else self.loads:
+            load.burst()
+
     @contextlib.contextmanager
-    def request(self, what: str, seconds: float = UNDISTURBED_SECONDS_MAX) -> Iterator[float]:
+    def request(self, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[float]:
         """Judges the latency of the block, and a `Failed` from it. Yields when it has begun. `seconds` is its limit without a fault."""
         began, failure = time.monotonic(), None
         try:
@@ -117,10 +130,13 @@ class Run:
         return done.stdout
 
     @contextlib.contextmanager
-    def disturbance(self, what: str, stall: float, machines: Collection[str] = (), recovery: float = RECOVERY_SECONDS) -> Iterator[Disturbance]:
+    def disturbance(
+        self, what: str, stall: float, machines: Collection[str] = (), recovery: float = RECOVERY_SECONDS, kind: Kind = "procedure"
+    ) -> Iterator[Disturbance]:
         """Declares what the manual lets the block do to clients."""
-        self.latency.disturbances.append(disturbance := Disturbance(what, stall, machines, recovery))
+        self.latency.disturbances.append(disturbance := Disturbance(what, stall, machines, recovery, kind=kind))
         self.log(f"begin: {what}")
+        self.burst()
         for feature in self.features.values():
             feature.meet_disturbance()
         try:
@@ -128,6 +144,7 @@ class Run:
         finally:
             disturbance.ended = time.monotonic()
             self.log(f"end: {what}")
+            self.burst()
 
     def await_recovery(self) -> None:
         """Waits until no disturbance may have an effect."""

@@ -3,6 +3,7 @@
 import dataclasses
 import pathlib
 import subprocess
+from collections.abc import Callable
 
 from tests.harness import hosts
 from tests.harness.cluster import SERVICE
@@ -46,6 +47,7 @@ class Site(Deployed):
         self.images: dict[str, Disks] = {}
         # The daemons that run another program than the one under test.
         self.programs: dict[str, pathlib.Path] = {}
+        self.on_start: Callable[[], None] = lambda: None
         network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
         clusters.enter_context(network.entered())
         super().__init__(dataclasses.replace(clusters.options, on_hosts=True), network, self.layout.settings | settings)
@@ -91,6 +93,7 @@ class Site(Deployed):
         return self.programs.get(name, self.binary)
 
     def start_daemon(self, name: str) -> Process:
+        self.on_start()
         return self.spawn(name, *self.config(name), "datanode" if kind(name) == "dn" else kind(name))
 
     def start(self) -> None:

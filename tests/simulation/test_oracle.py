@@ -54,6 +54,23 @@ def test_only_an_outage_excuses_a_failure():
     latency.judge("PUT", began, 1, Failed())
 
 
+def test_a_partition_excuses_only_a_timeout():
+    latency = Latency()
+    latency.disturbances.append(Disturbance("partition", OUTAGE, ["m1"], only_delays=True))
+    latency.judge("PUT", time.monotonic() - 60, 1, Failed())
+    with pytest.raises(Violation, match="fails"):
+        latency.judge("PUT", time.monotonic() - 2, 1, Failed())
+
+
+def test_a_lasting_delay_does_not_prolong_an_outage():
+    latency, now = Latency(), time.monotonic()
+    latency.disturbances += [Disturbance("slow syncs", 12), crash := Disturbance("crash", OUTAGE, ["m1"], recovery=16, ended=now - 20)]
+    latency.judge("PUT", now - 50, 1, None)
+    crash.ended = now - 40
+    with pytest.raises(Violation, match="stalls"):
+        latency.judge("PUT", now - 50, 1, None)
+
+
 def test_half_of_the_seeds_change_no_setting_and_every_action_is_drawn():
     plans = [generate(seed, Scope(programs=("client", "previous"))) for seed in range(1000)]
     for plan in plans[::2]:

@@ -16,7 +16,7 @@ class AbortedWrites(Feature):
     NAME, CHANCE, NEEDS = "aborted-writes", 0.18, ("objects",)
 
     def start(self) -> None:
-        self.run.repeat("racing clients", 8, self.put_conditionally)
+        self.run.load("racing clients", 8, self.put_conditionally)
 
     @action(covers=["DeleteOpenKeys"])
     def abort_put(self, choice: random.Random) -> None:

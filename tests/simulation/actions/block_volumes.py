@@ -65,7 +65,7 @@ class BlockVolumes(Feature):
         for bucket, layout in BUCKETS.items():
             self.run.ozone("sh", "bucket", "create", bucket, "--layout", layout)
             self.create_in(bucket)
-        self.run.repeat("guest", 2, lambda choice: choice.choice([self.write, self.write, self.read, self.flush])(choice))
+        self.run.load("guest", 2, lambda choice: choice.choice([self.write, self.write, self.read, self.flush])(choice))
 
     def command(self, *words: object, done: str = "") -> bytes:
         """Repeats a command that an outage has failed. It may then find that it is `done`."""
@@ -122,7 +122,7 @@ class BlockVolumes(Feature):
             try:
                 yield
             except Rejected as rejection:
-                has_rebooted = any("power" in it.what and f"m{GATEWAY_DIGIT}" in it.machines for it in self.run.latency.since(disk.served))
+                has_rebooted = any(f"m{GATEWAY_DIGIT}" in it.machines for it in self.run.latency.since(disk.served, "power"))
                 if not has_rebooted or "attach --force" not in rejection.details:
                     raise
                 self.boot(disk, time.monotonic())

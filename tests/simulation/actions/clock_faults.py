@@ -14,6 +14,7 @@ NOTICE_SECONDS = 60
 
 class Clocks(Fault):
     NAME, CHANCE = "clocks", 0.2
+    PREFERS = ("versions", "lifecycle")
     # Two wrong clocks could be a majority.
     is_one_wrong = False
 
@@ -24,7 +25,7 @@ class Clocks(Fault):
         if self.is_one_wrong:
             raise Inapplicable
         self.expect_errors(self.neighbors(name), ["SCM issued an invalid certificate: .* compare its clock"])
-        with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0):
+        with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0, kind="clock"):
             self.is_one_wrong = True
             self.site.network.shift_clock(machine_of(name), error)
             is_outvoted = self.site.layout.is_ha and not self.run.plan.faults_overlap

@@ -5,20 +5,18 @@ import time
 
 from tests.harness import latency
 from tests.simulation.catalog import action
-from tests.simulation.oracle.closing import GRACE_SECONDS
+from tests.simulation.fault import HEARTBEAT_SECONDS
+from tests.simulation.oracle.closing import grace_seconds
 from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable, Violation
-from tests.simulation.procedure import HEARTBEAT_SECONDS, Procedure
+from tests.simulation.procedure import Procedure
 
 # More than a client has retries.
 ROUNDS = 7
 
 
 class Containers(Procedure):
-    """The load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
-
-    NAME, CHANCE = "containers", 0.3
-    has_closed_repeatedly = False
+    NAME, CHANCE, NEEDS = "containers", 0.2, ("turnover", *Procedure.NEEDS)
 
     def written(self, *states: str) -> list[int]:
         return [it["containerID"] for it in self.site.admin.container_rows(with_archive=True) if it["state"] in states and it["numberOfKeys"]]
@@ -31,9 +29,6 @@ class Containers(Procedure):
         self.truth.closings.check()
 
     def choose_closed(self, choice: random.Random) -> int:
-        if not self.written("CLOSED"):
-            self.close_share(choice, 1)
-            time.sleep(GRACE_SECONDS + HEARTBEAT_SECONDS)
         if not (ids := self.written("CLOSED")):
             raise Inapplicable
         return choice.choice(ids)
@@ -43,20 +38,9 @@ class Containers(Procedure):
             raise Inapplicable
         return choice.choices(pipelines, [len(it["nodes"]) ** 2 for it in pipelines])[0]["id"]["id"]
 
-    @action(weight=6, covers=["admin container close"])
+    @action(covers=["admin container close"])
     def close(self, choice: random.Random) -> None:
-        """The next steps meet the beginning, the middle or the end of the grace period."""
         self.close_share(choice, choice.choice([0.5, 1, 1]))
-        time.sleep(choice.choice([0, 0, GRACE_SECONDS * choice.uniform(0.5, 1.1)]))
-
-    @action(weight=0.7)
-    def close_repeatedly(self, choice: random.Random) -> None:
-        if self.has_closed_repeatedly:
-            raise Inapplicable
-        self.has_closed_repeatedly = True
-        for _ in range(ROUNDS):
-            self.close_share(choice, 1)
-            time.sleep(GRACE_SECONDS + HEARTBEAT_SECONDS + 10)
 
     @action(weight=3, covers=["admin pipeline close"])
     def close_pipelines(self, choice: random.Random) -> None:
@@ -118,6 +102,6 @@ class Containers(Procedure):
             self.truth.close_unwritten_containers()
             return ids.isdisjoint(self.written("CLOSING", "QUASI_CLOSED"))
 
-        time.sleep(HEARTBEAT_SECONDS)
+        time.sleep(HEARTBEAT_SECONDS + (grace_seconds(self.site) if ids else 0))
         self.until(f"the containers {sorted(ids)} are closed", are_closed, REPAIR_SECONDS_MAX)
         self.truth.await_clean_status()

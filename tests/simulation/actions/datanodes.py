@@ -4,13 +4,15 @@ import random
 import time
 
 from tests.harness import latency
+from tests.harness.deployed import machine_of
 from tests.harness.operated import remove
 from tests.lockstep.disk import Disk
 from tests.simulation.catalog import action
+from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable, Violation
-from tests.simulation.procedure import HEARTBEAT_SECONDS, SPARE, Procedure
+from tests.simulation.procedure import SPARE, Procedure
 
 # Each takes many minutes.
 LONG_PROCEDURES_MAX = 2
@@ -68,13 +70,19 @@ class Datanodes(Procedure):
         self.drain(choice, name, "maintenance", "IN_MAINTENANCE")
 
     def drain(self, choice: random.Random, name: str, command: str, state: str) -> None:
-        """Sometimes SCM restarts meanwhile, or the operator cancels it."""
+        """Often SCM restarts or a fault comes meanwhile, or the operator cancels it."""
         with self.run.disturbance(f"{command} ({name})", latency.WRITE_SECONDS):
             for _ in range(choice.choice([1, 2])):
                 self.admin("datanode", command, self.site.host(name))
-            if choice.random() < 0.3:
+            if choice.random() < 0.7:
                 time.sleep(2 * HEARTBEAT_SECONDS)
-                self.restart(self.leader("scm"))
+                if choice.random() < 0.3:
+                    self.restart(self.leader("scm"))
+                else:
+                    # The drained machine takes no writes, so it counts as the first of two faults.
+                    with self.run.disturbance(f"a fault beside {name}", 0, [machine_of(name)], recovery=0):
+                        self.admit_fault(choice)
+                        self.await_ready(*self.site.daemons)
             if choice.random() > 0.85:
                 time.sleep(choice.uniform(0, 200))
             else:

@@ -7,17 +7,18 @@ import pathlib
 import random
 import re
 import time
+from collections.abc import Iterator
 
 from tests.harness import logs
 from tests.harness.deployed import machine_of
-from tests.lockstep.disk import Disk
+from tests.lockstep.disk import SYNC_SECONDS, Disk
 from tests.simulation.catalog import action
-from tests.simulation.fault import DISK_NOTICE_SECONDS, RESTART_SECONDS, Fault, duration
+from tests.simulation.fault import DISK_NOTICE_SECONDS, HEARTBEAT_SECONDS, RESTART_SECONDS, Fault, duration
 from tests.simulation.layouts import Layout
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable
 
 IO_ERRORS = ("Input/output error", "Read-only file system", "unrecoverable write error in om.db", "container unhealthy", *logs.VOLUME_FAILED)
-HEARTBEAT_SECONDS = 30
 # Of one slow or frozen disk.
 SLOW_DISK_SECONDS = 5
 # An election and a request take at most so many syncs, one after the other.
@@ -25,7 +26,7 @@ SYNCS_PER_REQUEST_MAX = 40
 
 
 class Disks(Fault):
-    NAME, CHANCE = "disks", 0.35
+    NAME, CHANCE = "disks", 0.4
 
     def choose_disk(self, choice: random.Random) -> tuple[Disk, list[str]]:
         name = self.choose_storage_daemon(choice)
@@ -34,43 +35,52 @@ class Disks(Fault):
     @action()
     def slow_down(self, choice: random.Random) -> None:
         (disk, names), seconds = self.choose_disk(choice), choice.choice([0.03, 0.15, 0.6, 3])
-        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(names) + SLOW_DISK_SECONDS):
+        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk"):
             disk.slow(seconds)
             time.sleep(duration(choice))
             disk.heal()
 
-    @action()
+    @action(weight=1.5)
     def slow_down_all(self, choice: random.Random) -> None:
-        """As on shared storage. Meanwhile the daemons of one machine crash."""
-        (_, crashed), seconds = self.choose_disk(choice), choice.choice([0.03, 0.15, 0.3])
-        names = [name for name in self.site.processes if name not in self.site.gateways]
-        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(crashed) + SYNCS_PER_REQUEST_MAX * seconds):
+        """As on shared storage. Meanwhile the daemons of one machine or of a whole service crash, and have to recover."""
+        crashed, seconds = choice.choice([self.choose_disk(choice)[1], self.choose_group(choice)]), choice.choice([0.03, 0.15, 0.3, 0.3])
+        with self.slow_storage(seconds) as stall:
+            time.sleep(choice.uniform(0, 5))
+            with self.hitting("crash", crashed) as crash:
+                self.site.crash(*crashed)
+                time.sleep(choice.uniform(0, 10))
+                self.start_again(crashed, choice)
+            # A request that still waits then is too late.
+            time.sleep(crash.recovery + stall + 2 * UNDISTURBED_SECONDS_MAX)
+
+    @contextlib.contextmanager
+    def slow_storage(self, sync_seconds: float) -> Iterator[float]:
+        """Yields by how much it may delay a request."""
+        with self.run.disturbance(f"syncs of {sync_seconds} s", stall := SYNCS_PER_REQUEST_MAX * sync_seconds, recovery=stall, kind="disk"):
             for disk in self.site.drives.values():
-                disk.slow(seconds)
-            time.sleep(choice.uniform(0, 10))
-            self.run.log(f"killing {' '.join(crashed)}")
-            self.site.crash(*crashed)
-            time.sleep(choice.uniform(5, 40))
-            for disk in self.site.drives.values():
-                disk.heal()
-            self.start_again(crashed, choice)
+                disk.slow(sync_seconds)
+            try:
+                yield stall
+            finally:
+                for disk in self.site.drives.values():
+                    disk.slow(SYNC_SECONDS)
 
     @action()
     def freeze(self, choice: random.Random) -> None:
         disk, names = self.choose_disk(choice)
         self.expect_errors(names, logs.VOLUME_FAILED)
-        with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS):
+        with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk"):
             with self.aimed_at(choice.choice(names), choice):
                 disk.freeze(reads_too=choice.random() < 0.5)
             self.hold(names, duration(choice), DISK_NOTICE_SECONDS)
             disk.heal()
             self.supervise(names, RESTART_SECONDS)
 
-    @action()
+    @action(weight=1.5)
     def fill(self, choice: random.Random) -> None:
-        (disk, names), left = self.choose_disk(choice), choice.choice([0, 4096, 300_000, 5 << 20, 200 << 20])
+        (disk, names), left = self.choose_disk(choice), choice.choice([0, 0, 4096, 300_000, 5 << 20, 200 << 20])
         self.expect_errors(names, logs.DISK_FULL)
-        with self.hitting(f"full disk with {left} bytes left", names, self.stall_without(names) + HEARTBEAT_SECONDS):
+        with self.hitting(f"full disk with {left} bytes left", names, self.stall_without(names) + HEARTBEAT_SECONDS, kind="disk"):
             disk.fill(left)
             self.hold(names if left < 64 << 20 else [], duration(choice), DISK_NOTICE_SECONDS)
             disk.empty()
@@ -82,15 +92,14 @@ class Damage(Fault):
     """It stays on one machine of several, since three replicas promise no more."""
 
     NAME, CHANCE = "damage", 0.2
+    machine = ""
 
     @staticmethod
     def fits(layout: Layout) -> bool:
         return layout.datanodes >= 3
 
-    def start(self) -> None:
-        self.machine = f"m{self.run.plan.schedule % 3 + 1}"
-
     def victims(self, choice: random.Random) -> list[str]:
+        self.machine = self.machine or machine_of(self.choose_storage_daemon(choice))
         if not (names := self.site.daemons_on(self.machine)):
             raise Inapplicable
         return self.neighbors(self.choose_daemon(choice, names))
@@ -101,7 +110,7 @@ class Damage(Fault):
         names, disk, seconds = self.victims(choice), self.site.drives[self.machine], duration(choice)
         errors = choice.choice([(0, 0, errno.EIO), (0, errno.EIO, 0), (errno.EIO,) * 3, (0, errno.EROFS, errno.EROFS)])
         self.expect_errors(names, [*IO_ERRORS, "every volume of hdds.datanode.dir has failed"])
-        with self.hitting(f"errors {errors} of reads, writes and syncs", names, self.stall_without(names) + HEARTBEAT_SECONDS):
+        with self.hitting(f"errors {errors} of reads, writes and syncs", names, self.stall_without(names) + HEARTBEAT_SECONDS, kind="disk"):
             with self.aimed_at(choice.choice(names), choice):
                 disk.fail(*errors)
             with self.impairing(names, DISK_NOTICE_SECONDS):
@@ -116,7 +125,7 @@ class Damage(Fault):
     def corrupt_block(self, choice: random.Random) -> None:
         names = [name for name in self.victims(choice) if name in self.site.datanodes]
         self.expect_errors(names, logs.CORRUPT_BLOCK)
-        with self.hitting("corrupt block", names), contextlib.suppress(FileNotFoundError):
+        with self.hitting("corrupt block", names, kind="corruption"), contextlib.suppress(FileNotFoundError):
             if not (files := [file for file in sorted(self.site.drives[self.machine].point.rglob("chunks/*")) if file.stat().st_size]):
                 raise Inapplicable
             file = choice.choice(files)
@@ -126,7 +135,7 @@ class Damage(Fault):
     def corrupt_metadata(self, choice: random.Random) -> None:
         """The daemons start with a flipped bit in a Raft log or a RocksDB table, and must not use it. Then the file is repaired."""
         names, point = self.victims(choice), self.site.drives[self.machine].point
-        with self.hitting("corrupt metadata", names):
+        with self.hitting("corrupt metadata", names, kind="corruption"):
             self.site.crash(*names)
             # A damaged last entry of an open segment looks like one that was never finished.
             files = [file for file in sorted(point.rglob("*")) if re.fullmatch(r"log_\d+-\d+|\d+\.sst", file.name) and file.stat().st_size]

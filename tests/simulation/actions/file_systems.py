@@ -6,6 +6,7 @@ from tests.harness.deployed import machine_of
 from tests.simulation.catalog import Feature
 from tests.simulation.clients.file_system import Refused
 from tests.simulation.clients.hdfs import Hdfs
+from tests.simulation.clients.hdfs.rpc import PAUSE_SECONDS_MAX
 from tests.simulation.clients.ofs import Ofs
 from tests.simulation.clients.s3 import S3
 from tests.simulation.clients.webhdfs import WebHdfs
@@ -15,7 +16,7 @@ from tests.simulation.site import kind
 VOLUME = "/s3v"
 HSYNC: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}
 # Hadoop's client waits a minute for a silent OM, and another for each attempt at the datanode on the same machine.
-EMBEDDED_SECONDS_MAX = 300
+SILENCE_SECONDS_MAX = 300
 SECOND_GATEWAY = "hdfs8"
 
 
@@ -25,13 +26,20 @@ class FileSystems(Feature):
     def start(self) -> None:
         self.ofs = Ofs(self.run)
         self.is_embedded = Embedded.NAME in self.run.features
-        seconds = EMBEDDED_SECONDS_MAX if self.is_embedded else UNDISTURBED_SECONDS_MAX
+        seconds = self.embedded_limit if self.is_embedded else UNDISTURBED_SECONDS_MAX
         hdfs = [Hdfs(self.run, self.name_nodes, seconds)] if self.name_nodes() else []
         self.has_hsync = HSYNC.items() <= self.site.settings.items()
         self.streaming: list[Ofs | Hdfs] = [self.ofs, *(hdfs if self.has_hsync else [])]
         self.gateways: list[Hdfs | WebHdfs] = [*hdfs, *([WebHdfs(self.run)] if self.hosts("httpfs") else [])]
         self.clients: list[Ofs | Hdfs | WebHdfs] = [self.ofs, *self.gateways]
         self.readers = [it.read for it in self.clients] + ([self.read_object] if self.hosts("s3g") else [])
+
+    def embedded_limit(self, began: float) -> float:
+        """Without a gateway in between, Hadoop's own timeouts and pauses add to a fault. A connection to a former address stays silent."""
+        latency = self.run.latency
+        if latency.since(began, "hang", "pause", "power", "network", "disk") or latency.since(0, "address"):
+            return SILENCE_SECONDS_MAX
+        return PAUSE_SECONDS_MAX if latency.since(began) else UNDISTURBED_SECONDS_MAX
 
     def hosts(self, daemon: str) -> list[str]:
         return [self.site.host(name) for name in self.site.daemons if kind(name) == daemon]
@@ -70,7 +78,7 @@ class HttpFs(Feature):
 
 
 class HdfsGateways(Feature):
-    NAME, CHANCE, NEEDS, GATEWAYS = "hdfs", 0.3, ("logs",), ("hdfs",)
+    NAME, CHANCE, NEEDS, GATEWAYS = "hdfs", 0.35, ("logs",), ("hdfs",)
     COVERS = ("hdfs",)
 
     def configure(self) -> None:

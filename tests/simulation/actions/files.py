@@ -101,7 +101,7 @@ class Files(Feature):
 
     def start(self) -> None:
         self.bucket()
-        self.run.repeat("files", 1.5, self.any_call)
+        self.run.load("files", 2, self.any_call)
 
     def meet_disturbance(self) -> None:
         """A retry that is applied twice shows only if such a call is in progress."""

@@ -56,7 +56,7 @@ class Lifecycle(Feature):
         self.s3.set_lifecycle(BUCKET, self.rules)
         for prefix in DAYS_BY_PREFIX:
             self.add(prefix, self.sizes.near(100))
-        self.run.repeat("lifecycle client", 8, lambda choice: choice.choice([self.put, self.look])(choice))
+        self.run.load("lifecycle client", 8, lambda choice: choice.choice([self.put, self.look])(choice))
 
     def add(self, prefix: str, size: int | None) -> None:
         path, began = f"/{BUCKET}/{prefix}{next(self.numbers):04}", time.monotonic()
@@ -67,7 +67,7 @@ class Lifecycle(Feature):
                 self.s3.call("PUT", path, content(size))
         now, days, day = time.monotonic(), DAYS_BY_PREFIX.get(prefix, math.inf), lifecycle_day(self.run)
         # While the time is in doubt, new data get the latest date that may be right.
-        is_dated = not any(it.what.startswith("clock") for it in self.run.latency.since(began - SUSPENSION_SECONDS))
+        is_dated = not self.run.latency.since(began - SUSPENSION_SECONDS, "clock")
         self.items[path] = Item(size, began, now, began + days * day, now + (days + 1) * day if is_dated else math.inf)
 
     @action(weight=4)

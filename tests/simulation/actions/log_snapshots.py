@@ -13,9 +13,6 @@ from tests.simulation.oracle.synced import Bounds
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
 
 SNAPSHOTS_MAX = 4
-POLL_SECONDS = 0.1
-# After a daemon's start, each varied by a factor of two.
-PROBE_DELAYS = (0.01, 0.05, 0.2, 0.6, 2, 6)
 
 
 @dataclass(eq=False)
@@ -28,25 +25,13 @@ class Snapshot:
 
 
 class LogSnapshots(Feature):
-    NAME, CHANCE, NEEDS = "log-snapshots", 0.4, ("logs",)
+    NAME, CHANCE, NEEDS = "log-snapshots", 0.5, ("logs",)
 
     def start(self) -> None:
         self.logs = self.run.feature(Logs)
         self.systems, self.numbers = self.logs.systems, itertools.count()
         self.snapshots: list[Snapshot] = []
-        self.processes = dict(self.site.processes)
-        self.run.repeat("restart watch", POLL_SECONDS, self.probe_restarted)
-
-    def probe_restarted(self, choice: random.Random) -> None:
-        def probe(delay: float, own: random.Random) -> None:
-            time.sleep(delay * own.uniform(0.5, 2))
-            own.choice([self.create, self.create, self.create, self.logs.read, self.logs.recover])(own)
-
-        known, self.processes = self.processes, dict(self.site.processes)
-        if any(known.get(name) is not process for name, process in self.processes.items()):
-            for delay in PROBE_DELAYS:
-                own = random.Random(choice.random())
-                self.run.spawn(f"probe {delay}", lambda delay=delay, own=own: probe(delay, own))
+        self.run.load("log snapshots", 30, self.create)
 
     @action(weight=2, covers=["CreateSnapshot", "DeleteSnapshot"])
     def create(self, choice: random.Random) -> None:
@@ -72,12 +57,14 @@ class LogSnapshots(Feature):
             raise Inapplicable
         self.check(choice.choice(self.snapshots), choice)
 
-    def check(self, snapshot: Snapshot, choice: random.Random) -> None:
-        for log, allowed in snapshot.allowed.items():
+    def check(self, snapshot: Snapshot, choice: random.Random, is_whole: bool = False) -> None:
+        """Otherwise it reads one file, mostly one that is being written."""
+        logs = list(snapshot.allowed)
+        for log in logs if is_whole else choice.choices(logs, [4 if log in self.logs.lasting.values() else 1 for log in logs]):
             found = log.fetch(choice.choice(self.systems.readers), f"{BUCKET}/.snapshot/{snapshot.name}")
             if snapshot not in self.snapshots:
                 return
-            synced.check(f"{log.name} in {snapshot.name}", found, allowed)
+            synced.check(f"{log.name} in {snapshot.name}", found, snapshot.allowed[log])
             if (first := snapshot.seen.setdefault(log, found)) != found:
                 details = f"{log.name} in {snapshot.name} had {len(first or b'')} bytes, and has {len(found or b'')}"
                 raise Violation("bytes: a snapshot has changed", details)
@@ -87,4 +74,4 @@ class LogSnapshots(Feature):
 
     def verify(self) -> None:
         for snapshot in self.snapshots:
-            self.check(snapshot, random.Random(snapshot.name))
+            self.check(snapshot, random.Random(snapshot.name), is_whole=True)

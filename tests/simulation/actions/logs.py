@@ -78,6 +78,7 @@ class OpenReader:
 
 class Logs(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "logs", 0.15, ("ofs",), HSYNC
+    PREFERS = ("turnover", "power")
 
     def start(self) -> None:
         self.systems = self.run.feature(FileSystems)
@@ -92,7 +93,8 @@ class Logs(Feature):
             self.run.repeat(f"{type(client).__name__.lower()} log", 1.5, lambda choice, client=client: self.keep_writing(client, choice))
         self.begin(choice := random.Random(self.run.plan.schedule))
         self.open_reader(choice)
-        self.run.repeat("logs", 3, lambda choice: choice.choice([self.read, self.read_on, self.hsync])(choice))
+        self.run.load("logs", 3, lambda choice: choice.choice([self.read, self.read_on, self.hsync, self.hsync])(choice))
+        self.run.load("leases", 10, lambda choice: choice.choice([self.begin, self.recover, self.take_over])(choice))
 
     def live(self) -> list[Log]:
         return [log for log in self.logs if not log.is_deleted]
@@ -232,6 +234,8 @@ class Logs(Feature):
             self.contest(log, choice)
             choice.choice(self.systems.streaming).recover_lease(log.path)
             self.seal(log, choice, began)
+            for stream in [it for it in log.streams if choice.random() < 0.5]:
+                self.write(log, stream, choice)
 
     @action(weight=0.3, covers=["admin om list-open-files", "admin om lease recover", "ListOpenFiles"])
     def recover_abandoned(self, choice: random.Random) -> None:
@@ -348,6 +352,13 @@ class Logs(Feature):
             time.sleep(1)
         if restored == self.restored:
             self.noticed = time.monotonic() + NOTICE_SECONDS
+            time.sleep(NOTICE_SECONDS)
+            # What an old writer acknowledges now must be in the new history.
+            choice = random.Random(restored)
+            for log in self.live():
+                for stream in list(log.streams):
+                    self.write(log, stream, choice)
+                self.check(log, choice.choice(self.systems.readers))
 
     def verify(self) -> None:
         choice = random.Random(0)

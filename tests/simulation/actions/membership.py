@@ -20,7 +20,7 @@ DISCOVERY_SECONDS = 10
 
 
 class Membership(Procedure):
-    NAME, CHANCE = "membership", 0.15
+    NAME, CHANCE = "membership", 0.22
 
     @staticmethod
     def fits(layout: Layout) -> bool:
@@ -73,7 +73,7 @@ class Membership(Procedure):
         self.begin()
         site, service = self.site, choice.choice(["om", "om", "scm"])
         self.set_up_spare(name := f"{service}{SPARE}")
-        down = choice.sample(self.members(service), choice.randint(0, 1))
+        down = choice.sample(self.members(service), choice.choice([0, 1, 1]))
         # Unlike a gateway, a running client does not learn of a new OM.
         is_unknown = service == "om" and ("client" in self.run.programs or "ozonide.hdfs.embedded" in site.settings)
         informed = site.datanodes + site.oms if service == "scm" else []

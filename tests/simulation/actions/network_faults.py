@@ -1,16 +1,21 @@
 """Faults of links, addresses and names."""
 
+import contextlib
 import random
 import time
+from collections.abc import Iterator
 
 from tests.harness import hosts
 from tests.harness.deployed import machine_of
 from tests.simulation.catalog import action
 from tests.simulation.fault import Fault, duration
 from tests.simulation.oracle.latency import OUTAGE
+from tests.simulation.site import GATEWAY_DIGIT
 
 # Until SCM has replaced the pipelines.
 NEW_ADDRESS_SECONDS = 14
+# A link with this rate delays a request only by its round trips, and by the time that clients take to avoid it.
+AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
 
 
 class Links(Fault):
@@ -19,17 +24,18 @@ class Links(Fault):
     @action(weight=3)
     def silence(self, choice: random.Random) -> None:
         name = self.choose_storage_daemon(choice)
-        with self.hitting("silence", self.neighbors(name)):
+        with self.hitting("silence", self.neighbors(name), kind="network"):
             with self.aimed_at(name, choice):
                 self.site.network.set_silent(machine_of(name), True)
-            self.hold(self.neighbors(name), duration(choice))
+            # Only a long one lets the retransmissions of TCP back off.
+            self.hold(self.neighbors(name), max(duration(choice), choice.choice([0, choice.uniform(25, 70)])))
             self.site.network.set_silent(machine_of(name), False)
 
     @action(weight=2)
     def lose_responses(self, choice: random.Random) -> None:
         """Requests still reach the machine."""
         name = self.choose_storage_daemon(choice)
-        with self.hitting("lost responses", self.neighbors(name)):
+        with self.hitting("lost responses", self.neighbors(name), kind="network"):
             self.cut(name, [(machine_of(name), other) for other in self.site.network.addresses], choice)
 
     @action(weight=2)
@@ -39,8 +45,15 @@ class Links(Fault):
         others = [other for other in self.site.network.addresses if other not in (machine_of(name), hosts.CLIENT)] or [hosts.CLIENT]
         chosen, directions = choice.sample(others, choice.randint(1, len(others))), choice.choice([[1], [-1], [1, -1]])
         links = [(machine_of(name), other) if direction == 1 else (other, machine_of(name)) for other in chosen for direction in directions]
-        with self.hitting(f"partition of {' '.join(map('>'.join, links))}", self.neighbors(name), OUTAGE):
+        with self.delaying(f"partition of {' '.join(map('>'.join, links))}", name, OUTAGE, is_observable=f"m{GATEWAY_DIGIT}" not in chosen):
             self.cut(name, links, choice)
+
+    @contextlib.contextmanager
+    def delaying(self, what: str, name: str, stall: float, is_observable: bool) -> Iterator[None]:
+        """Nothing probes the speed of a link, or the way from a gateway to a daemon."""
+        with self.hitting(what, names := self.neighbors(name), stall, kind="network") as disturbance:
+            disturbance.only_delays, disturbance.is_observable = self.stall_without(names) < OUTAGE, is_observable
+            yield
 
     def cut(self, name: str, links: list[tuple[str, str]], choice: random.Random) -> None:
         with self.aimed_at(name, choice):
@@ -55,8 +68,9 @@ class Links(Fault):
     @action()
     def slow_down(self, choice: random.Random) -> None:
         name = self.choose_storage_daemon(choice)
-        latency, rate = choice.choice([(0.02, 10**7), (0.3, 10**7), (0.001, 500_000), (0.05, 8000)])
-        with self.hitting(f"slow link with {latency} s and {rate} B/s", self.neighbors(name), OUTAGE):
+        latency, rate = choice.choice([(0.02, AMPLE_BYTES_PER_SECOND), (0.3, AMPLE_BYTES_PER_SECOND), (0.001, 500_000), (0.05, 8000)])
+        stall = AVOIDANCE_SECONDS + ROUND_TRIPS_MAX * 2 * latency if rate == AMPLE_BYTES_PER_SECOND else OUTAGE
+        with self.delaying(f"slow link with {latency} s and {rate} B/s", name, stall, is_observable=False):
             self.site.network.set_speed(machine_of(name), latency, rate)
             time.sleep(duration(choice))
             self.site.network.set_speed(machine_of(name))
@@ -68,7 +82,7 @@ class Names(Fault):
     @action()
     def change_address(self, choice: random.Random) -> None:
         name = self.choose_storage_daemon(choice)
-        with self.hitting("new address", self.neighbors(name)):
+        with self.hitting("new address", self.neighbors(name), kind="address"):
             self.site.network.change_address(machine_of(name))
             time.sleep(NEW_ADDRESS_SECONDS)
 
@@ -76,7 +90,7 @@ class Names(Fault):
     def lose_name(self, choice: random.Random) -> None:
         """As that of a pod does while it restarts."""
         names = self.neighbors(name := self.choose_storage_daemon(choice))
-        with self.hitting("lost name", names):
+        with self.hitting("lost name", names, kind="network"):
             self.site.network.write_hosts(without=[machine_of(name)])
             if choice.random() < 0.5:
                 self.site.crash(name)

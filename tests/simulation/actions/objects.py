@@ -48,7 +48,7 @@ class Objects(Feature):
             for name, size in ((NAMES[0], 1000), (NAMES[2], 70_000), (COLD, 140_000)):
                 self.write(self.buckets[bucket][name], self.sizes.near(size))
         steady = [self.put, self.put, self.copy, self.get, self.get_range]
-        self.run.repeat(f"{self.NAME} client", 4, lambda choice: choice.choice(steady)(choice))
+        self.run.load(f"{self.NAME} client", 4, lambda choice: choice.choice(steady)(choice))
 
     def storing(self) -> contextlib.AbstractContextManager[None]:
         """Surrounds the requests that write blocks."""

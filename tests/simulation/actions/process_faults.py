@@ -10,7 +10,8 @@ from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
 from tests.simulation.outcomes import Inapplicable
 
-FAILOVER_INTERVAL_SECONDS = 120
+# Together they outlast each timer of a leader, while one interval is shorter than most.
+FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
 
 
 class Crashes(Fault):
@@ -38,7 +39,7 @@ class Crashes(Fault):
 class Failovers(Fault):
     """Whatever takes longer than a leader lasts has to finish nevertheless."""
 
-    NAME, CHANCE = "failovers", 0.1
+    NAME, CHANCE, NEEDS = "failovers", 0.2, ("turnover",)
 
     @staticmethod
     def fits(layout: Layout) -> bool:
@@ -46,15 +47,19 @@ class Failovers(Fault):
 
     def start(self) -> None:
         self.service = "scms" if self.run.plan.schedule % 3 else "ozoneManagers"
+        self.has_repeated = False
 
     @action()
     def kill_leader(self, choice: random.Random) -> None:
-        leader = self.choose_daemon(choice, [self.site.leader(self.service)])
-        with self.hitting("crash of the leader", [leader]):
-            self.site.crash(leader)
-            time.sleep(choice.uniform(1, 5))
-            self.start_again([leader], choice)
-        time.sleep(FAILOVER_INTERVAL_SECONDS * choice.uniform(0.3, 1))
+        """The first time, its successors follow, with no other fault in between that could excuse a delay."""
+        intervals, self.has_repeated = [0] if self.has_repeated else [FAILOVER_INTERVAL_SECONDS] * FAILOVERS, True
+        for interval in intervals:
+            leader = self.choose_daemon(choice, [self.site.leader(self.service)])
+            with self.hitting("crash of the leader", [leader]):
+                self.site.crash(leader)
+                time.sleep(choice.uniform(1, 5))
+                self.start_again([leader], choice)
+            time.sleep(interval * choice.uniform(0.8, 1.1))
 
 
 class Hangs(Fault):
@@ -63,7 +68,7 @@ class Hangs(Fault):
     @action(weight=3)
     def stop_process(self, choice: random.Random) -> None:
         name = self.choose_daemon(choice)
-        with self.hitting("hang", [name]), self.aimed_at(name, choice):
+        with self.hitting("hang", [name], kind="hang"), self.aimed_at(name, choice):
             self.site.processes[name].child.send_signal(signal.SIGSTOP)
             self.hold([name], duration(choice))
 
@@ -72,7 +77,7 @@ class Hangs(Fault):
         """After the pause of a virtual machine, NTP takes a while to correct the clock."""
         name, is_suspended = self.choose_daemon(choice), choice.random() < 0.5
         machine, network = machine_of(name), self.site.network
-        with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name)):
+        with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name), kind="hang" if is_suspended else "pause"):
             network.pause(machine)
             self.hold(self.neighbors(name), duration(choice))
             if behind := network.resume(machine, is_suspended):
@@ -81,7 +86,7 @@ class Hangs(Fault):
 
 
 class Power(Fault):
-    NAME = "power"
+    NAME, CHANCE = "power", 0.25
 
     def cut(self, names: list[str], choice: random.Random) -> None:
         site, machines = self.site, sorted({machine_of(name) for name in names})
@@ -97,14 +102,14 @@ class Power(Fault):
     @action(weight=2)
     def of_machine(self, choice: random.Random) -> None:
         names = self.neighbors(self.choose_daemon(choice))
-        with self.hitting("power cut", names):
+        with self.hitting("power cut", names, kind="power"):
             self.cut(names, choice)
 
     @action()
     def after_crash(self, choice: random.Random) -> None:
         """A restarted daemon finds in the page cache what it has never synced, and must not take that for durable."""
         names = self.neighbors(name := self.choose_storage_daemon(choice))
-        with self.hitting("crash and power cut", names):
+        with self.hitting("crash and power cut", names, kind="power"):
             with self.aimed_at(name, choice):
                 self.site.crash(*names)
             self.site.up(*names)
@@ -114,23 +119,16 @@ class Power(Fault):
     @action(weight=2)
     def of_several_machines(self, choice: random.Random) -> None:
         machines = sorted({machine_of(name) for name in self.site.processes if name not in self.site.gateways})
-        chosen = choice.sample(machines, choice.choice([len(machines), min(2, len(machines))]))
+        chosen = choice.sample(machines, choice.choice([len(machines), len(machines), min(2, len(machines))]))
         names = [name for name in self.site.daemons_on(*chosen) if name in self.site.processes]
         if not names:
             raise Inapplicable
-        with self.hitting("power cut", names):
+        with self.hitting("power cut", names, kind="power"):
             self.cut(names, choice)
 
 
 class Outages(Fault):
     NAME, CHANCE = "outages", 0.15
-
-    def choose_group(self, choice: random.Random) -> list[str]:
-        site = self.site
-        group = choice.choice([site.datanodes, site.datanodes[:2], site.oms, site.scms, [*site.scms, *site.oms, *site.datanodes]])
-        if self.run.faulty_machines or not (running := [name for name in group if name in site.processes]):
-            raise Inapplicable
-        return running
 
     @action(weight=2)
     def kill(self, choice: random.Random) -> None:
@@ -142,7 +140,7 @@ class Outages(Fault):
 
     @action()
     def hang(self, choice: random.Random) -> None:
-        with self.hitting("hang", names := self.choose_group(choice)):
+        with self.hitting("hang", names := self.choose_group(choice), kind="hang"):
             for name in names:
                 self.site.processes[name].child.send_signal(signal.SIGSTOP)
             self.hold(names, duration(choice))

@@ -4,9 +4,8 @@ import random
 
 from tests.harness import logs
 from tests.harness.deployed import machine_of
-from tests.simulation.actions.disk_faults import HEARTBEAT_SECONDS
 from tests.simulation.catalog import action
-from tests.simulation.fault import Fault
+from tests.simulation.fault import HEARTBEAT_SECONDS, Fault
 from tests.simulation.plan import REAL_TIME
 
 DURATION_SECONDS_MAX = 20
@@ -25,7 +24,7 @@ class RealTime(Fault):
     def cut_power(self, choice: random.Random) -> None:
         site = self.site
         names = choice.choice([self.neighbors(self.choose_storage_daemon(choice)), [name for name in site.processes if name not in site.gateways]])
-        with self.hitting("power cut", names):
+        with self.hitting("power cut", names, kind="power"):
             for machine in sorted({machine_of(name) for name in names}):
                 site.images[machine].cut_power([machine], [site.processes.pop(name).child for name in site.daemons_on(machine) if name in names])
             self.hold(names, choice.uniform(0, DURATION_SECONDS_MAX))
@@ -34,7 +33,7 @@ class RealTime(Fault):
     @action()
     def silence(self, choice: random.Random) -> None:
         names = self.neighbors(self.choose_storage_daemon(choice))
-        with self.hitting("silence", names):
+        with self.hitting("silence", names, kind="network"):
             self.site.network.set_silent(machine_of(names[0]), True)
             self.hold(names, choice.uniform(0, DURATION_SECONDS_MAX))
             self.site.network.set_silent(machine_of(names[0]), False)
@@ -44,7 +43,7 @@ class RealTime(Fault):
         names = self.neighbors(self.choose_storage_daemon(choice))
         machine = machine_of(names[0])
         self.expect_errors(names, logs.DISK_FULL)
-        with self.hitting("full disk", names, self.stall_without(names) + HEARTBEAT_SECONDS):
+        with self.hitting("full disk", names, self.stall_without(names) + HEARTBEAT_SECONDS, kind="disk"):
             self.site.images[machine].fill(machine, 0)
             self.supervise(names, choice.uniform(0, DURATION_SECONDS_MAX))
             self.site.images[machine].empty(machine)

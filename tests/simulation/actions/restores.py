@@ -42,7 +42,8 @@ class Backup:
 
 
 class Restores(Procedure):
-    NAME, CHANCE, ORDER = "restores", 0.2, 8
+    NAME, CHANCE, ORDER = "restores", 0.25, 8
+    PREFERS = ("files", "logs")
     COVERS = ("admin recovery unprotect", "admin archive delete")
 
     def configure(self) -> None:
@@ -133,17 +134,20 @@ class Restores(Procedure):
     def restore(self, choice: random.Random) -> None:
         self.survive(choice, self.restore_backup)
 
-    @action(weight=3, covers=["repair rebuild", "admin safemode wait"])
+    @action(weight=5, covers=["repair rebuild", "admin safemode wait"])
     def rebuild(self, choice: random.Random) -> None:
         self.survive(choice, self.rebuild_from_datanodes)
 
     def survive(self, choice: random.Random, procedure: Callable[[random.Random], None]) -> None:
-        """Sometimes the next loss comes before the release."""
+        """Sometimes the next loss or a fault comes before the release."""
         self.begin()
         with self.run.disturbance("hold", 0, recovery=0):
             procedure(choice)
             if choice.random() < 0.2:
                 choice.choice([self.recover_survivors, self.restore_backup, self.rebuild_from_datanodes])(choice)
+            if choice.random() < 0.3:
+                self.admit_fault(choice)
+                self.await_ready(*self.site.daemons)
             self.release(choice)
             self.witnesses.check("after the release", self.witnesses.state)
 
@@ -226,7 +230,7 @@ class Restores(Procedure):
         names = self.choose_members(choice) if self.await_archive() else [choice.choice(self.site.scms)]
         peers, cluster_id = self.peers(names), self.site.cluster_id()
         with self.repairing(choice, "rebuild", names):
-            with self.losing_replies(names + peers if choice.random() < 0.5 else []):
+            with self.losing_replies(names + peers if choice.random() < 0.8 else []):
                 lost = self.lose(choice, names + peers, names + choice.choice([peers, peers, []]))
             if kind(names[0]) == "scm":
                 self.forget_protections(0)
@@ -244,7 +248,8 @@ class Restores(Procedure):
     def repairing(self, choice: random.Random, what: str, names: list[str]) -> Iterator[None]:
         """The block starts `names` as the only members of their services. The manual's further steps follow, up to the release."""
         site, peers = self.site, self.peers(names)
-        with self.run.disturbance(f"{what} ({' '.join(names)})", OUTAGE):
+        with self.run.disturbance(f"{what} ({' '.join(names)})", OUTAGE) as disturbance:
+            disturbance.daemons = names
             yield
             self.restored = time.monotonic()
             restarted = site.gateways if what == "rebuild" and kind(names[-1]) == "om" else []

@@ -92,7 +92,7 @@ class Soak(Fault):
                 self.hold(crashing, seconds)
                 self.site.up(*crashing)
         else:
-            with self.hitting("silence", names := self.neighbors(self.choose_storage_daemon(choice))):
+            with self.hitting("silence", names := self.neighbors(self.choose_storage_daemon(choice)), kind="network"):
                 self.site.network.set_silent(machine_of(names[0]), True)
                 self.hold(names, seconds)
                 self.site.network.set_silent(machine_of(names[0]), False)

@@ -42,7 +42,8 @@ class Tokens(Issuing):
             return self.presents(file)
         finally:
             # A restored or rebuilt SCM may lack the key that has signed it.
-            if "restores" in self.run.features and any(it.stall == OUTAGE and "scm" in it.what for it in self.run.latency.since(issued)):
+            stopped = {name for it in self.run.latency.since(issued, "procedure") if it.stall == OUTAGE for name in it.daemons}
+            if "restores" in self.run.features and stopped & set(self.site.scms):
                 self.ledger.doubt(file)
 
     def presents(self, file: str) -> bool:

@@ -17,7 +17,7 @@ class Traffic(Feature):
         self.s3.call("PUT", BUCKET)
         self.keys = [History[bytes | None](f"{BUCKET}/key{number}", None) for number in range(6)]
         self.run.repeat("writer", 2, self.write)
-        self.run.repeat("reader", 3, lambda choice: self.read(choice.choice(self.keys)))
+        self.run.load("reader", 3, lambda choice: self.read(choice.choice(self.keys)))
 
     def write(self, choice: random.Random) -> None:
         key, content = choice.choice(self.keys), choice.randbytes(choice.choice([20, 5000, 70_000]))

@@ -3,7 +3,6 @@
 import itertools
 import math
 import random
-import re
 import threading
 import time
 
@@ -17,13 +16,11 @@ from tests.simulation.oracle.closing import STAYS_OPEN, Closings
 from tests.simulation.oracle.history import History, Write
 from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
-from tests.simulation.site import GATEWAY_DIGIT, kind
+from tests.simulation.site import kind
 
 VOLUME = "/truth"
 # Between two reports: while a write waits, during a disturbance, and otherwise.
 STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 8, 30
-# Nothing probes the speed of a link, or the way from a gateway to a daemon.
-UNOBSERVED = re.compile(rf"slow link|partition of [^(]*m{GATEWAY_DIGIT}")
 
 
 class Truth(Feature):
@@ -61,6 +58,7 @@ class Truth(Feature):
         """Returns a report that it has judged."""
         asked = self.asked = time.monotonic()
         report, disturbances = admin.status(self.site), self.run.latency.disturbances
+        self.run.leaders = admin.leaders(report, "om") + admin.leaders(report, "scm")
         if admin.problems(report) != self.problems:
             self.problems = admin.problems(report)
             self.run.log(f"status: {self.problems or 'OK'}")
@@ -68,14 +66,14 @@ class Truth(Feature):
         during = ", ".join(it.what for it in met or disturbances[-1:]) or "no fault"
         for name in [name for name, due in self.run.impaired.items() if due <= asked]:
             status.check_named(report, kind(name), self.site.host(name), during)
-        if not self.run.steps_have_ended.is_set() and not UNOBSERVED.search(during):
+        if not self.run.steps_have_ended.is_set() and all(it.is_observable for it in met or disturbances[-1:]):
             ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
             self.stalls.check(report, asked, self.stalled_since(), ended, during)
             self.lapses.check(report, asked, self.stalled_since(), self.run.impaired, during)
             waits = [it.ended - it.began for it in self.writes() if min(it.ended, it.began + TIMEOUT_SECONDS) > asked - status.FLUENT_SECONDS]
             if max(waits, default=math.inf) < UNDISTURBED_SECONDS_MAX and not self.run.latency.is_outage(asked):
                 status.check_writable(report, during)
-        status.check_calm(self.defects(report), asked - max((it.ended + it.recovery for it in disturbances), default=self.began), during)
+        status.check_calm(self.defects(report), asked - max((it.recovered for it in disturbances), default=self.began), during)
         if len(leaders := admin.leaders(report, "om")) > 1:
             self.check_histories(leaders)
         elif leaders:
@@ -84,7 +82,7 @@ class Truth(Feature):
 
     def defects(self, report: admin.Json) -> list[str]:
         """A corrupt replica stays a problem until there is a datanode to replace it on."""
-        is_damaged = any(it.what.startswith("corrupt") for it in self.run.latency.disturbances)
+        is_damaged = any(it.kind == "corruption" for it in self.run.latency.disturbances)
         return [it for it in status.defects(report) if not (is_damaged and it.startswith("WARNING") and "container" in it)]
 
     def check_level(self, leader: str, during: str) -> None:

@@ -7,8 +7,9 @@ import time
 from tests.harness import upgrade
 from tests.simulation.catalog import Feature, action
 from tests.simulation.clients.admin import feature_level, problems
+from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.outcomes import Inapplicable, Violation
-from tests.simulation.procedure import HEARTBEAT_SECONDS, Procedure
+from tests.simulation.procedure import Procedure
 
 # The last release reserves the full size of each open container.
 DISK_BYTES = 500 << 30
@@ -108,13 +109,22 @@ class Upgrade(Finalization):
 class Levels(Finalization):
     """A lowered level stays, through faults too, until the next finalization."""
 
-    NAME, CHANCE = "levels", 0.1
+    NAME, CHANCE = "levels", 0.06
     lowered_to: int | None = None
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
         """Their clients need the highest level, and a restore brings back an earlier one."""
-        return other.ROLE != "fault" and other.NAME not in (cls.NAME, "traffic", "truth", "secure", "inspection", "restarts", "membership")
+        return other.ROLE != "fault" and other.NAME not in (
+            cls.NAME,
+            "traffic",
+            "truth",
+            "turnover",
+            "secure",
+            "inspection",
+            "restarts",
+            "membership",
+        )
 
     def check_level(self) -> None:
         if self.lowered_to and (level := self.level()) != self.lowered_to:

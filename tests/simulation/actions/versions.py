@@ -35,7 +35,7 @@ class Versioning(Feature):
         self.keys = {Versions(self.run, name, NONCURRENT_DAYS * lifecycle_day(self.run)): threading.Lock() for name in KEYS}
         for key in self.keys:
             self.write(key, self.sizes.near(100))
-        self.run.repeat("versioning client", 4, lambda choice: choice.choice([self.put, self.put, self.read, self.delete_version])(choice))
+        self.run.load("versioning client", 4, lambda choice: choice.choice([self.put, self.put, self.read, self.delete_version])(choice))
 
     def meet_disturbance(self) -> None:
         """A retry that is applied twice shows only if the fault hits a write."""

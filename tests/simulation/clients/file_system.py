@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from typing import Protocol
 
-from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX, Limit
 from tests.simulation.outcomes import Failed
 from tests.simulation.run import Run
 
@@ -54,7 +54,7 @@ def java_error(class_name: str, message: str) -> Exception:
 
 
 @contextlib.contextmanager
-def logged_request(run: Run, what: str, seconds: float = UNDISTURBED_SECONDS_MAX) -> Iterator[None]:
+def logged_request(run: Run, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[None]:
     """A refusal has the same time limit as a success."""
     refusal = None
     with run.request(what, seconds):

@@ -10,9 +10,11 @@ from tests.simulation.clients.admin import query
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
+from tests.simulation.site import Site
 
-# ozone.scm.close.container.wait.duration and ozone.scm.pipeline.destroy.timeout.
-GRACE_SECONDS, DESTROY_SECONDS = 150, 66
+GRACE, GRACE_SECONDS = "ozone.scm.close.container.wait.duration", 150
+# ozone.scm.pipeline.destroy.timeout.
+DESTROY_SECONDS = 66
 # A new leader waits for 45 s, its service runs within 5, and a heartbeat fetches the command within 30.
 COMMAND_SECONDS = 80
 # SCM repeats a command that a datanode has lost with each run of the replication manager.
@@ -21,6 +23,10 @@ STAYS_OPEN = "time: a pipeline with a failed member stays open"
 FAILED_MEMBER = re.compile(
     r"ERROR .*(?:the state machine of the pipeline failed|failed to write chunk|raft group failed).* (?:pipeline|group)=([0-9a-f-]{36})"
 )
+
+
+def grace_seconds(site: Site) -> int:
+    return int(str(site.settings.get(GRACE, GRACE_SECONDS)).removesuffix("s"))
 
 
 class Closings:

@@ -4,8 +4,9 @@ import contextlib
 import math
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
+from typing import Literal
 
 from tests.simulation.outcomes import Violation
 
@@ -14,6 +15,12 @@ UNDISTURBED_SECONDS_MAX = 1
 # The longest of the manual's recovery times, which is that of the only SCM.
 RECOVERY_SECONDS = 35
 OUTAGE = math.inf
+# Where the manual lets clients wait for the network, a request may time out after so long, but must not fail sooner.
+TIMEOUT_SECONDS_MIN = 15
+
+Kind = Literal["procedure", "exit", "hang", "pause", "power", "network", "address", "disk", "corruption", "clock"]
+# How long a request may take without a fault: in seconds, or as a function of when it has begun.
+Limit = float | Callable[[float], float]
 
 
 @dataclass
@@ -31,6 +38,15 @@ class Disturbance:
     ended: float = math.inf
     # Those that it hits, if it names them.
     daemons: Collection[str] = ()
+    kind: Kind = "procedure"
+    # Its `OUTAGE` lets requests wait and time out, but excuses no other failure.
+    only_delays: bool = False
+    # Whether `status` probes what it breaks.
+    is_observable: bool = True
+
+    @property
+    def recovered(self) -> float:
+        return self.ended + self.recovery
 
 
 class Latency:
@@ -49,25 +65,31 @@ class Latency:
         finally:
             self._without_spare.remove(threading.current_thread())
 
-    def since(self, began: float) -> list[Disturbance]:
-        """Those that a request can have met which ends now."""
-        return [it for it in self.disturbances if it.ended + it.recovery >= began]
+    def since(self, began: float, *kinds: Kind) -> list[Disturbance]:
+        """Those that a request can have met which ends now; by default of every kind."""
+        return [it for it in self.disturbances if it.recovered >= began and (not kinds or it.kind in kinds)]
 
     def is_outage(self, began: float) -> bool:
+        return any(it.stall == OUTAGE for it in self.since(began)) or self._lacks_spare(began)
+
+    def _lacks_spare(self, began: float) -> bool:
         met = self.since(began)
         if threading.current_thread() in self._without_spare and any(it.stall for it in met):
             return True
-        machines = {frozenset(it.machines) for it in met if it.machines}
-        return any(it.stall == OUTAGE for it in met) or len(machines) > 1
+        return len({frozenset(it.machines) for it in met if it.machines}) > 1
 
-    def judge(self, what: str, began: float, seconds: float, failure: Exception | None) -> None:
+    def _may_fail(self, began: float) -> bool:
+        has_waited = time.monotonic() - began >= TIMEOUT_SECONDS_MIN
+        return any(it.stall == OUTAGE and (has_waited or not it.only_delays) for it in self.since(began)) or self._lacks_spare(began)
+
+    def judge(self, what: str, began: float, limit: Limit, failure: Exception | None) -> None:
         now, met = time.monotonic(), self.since(began)
         during = ", ".join(it.what for it in met) or "no fault"
-        if self.is_outage(began):
-            deadline = max(it.ended + it.recovery for it in met) + seconds
-        elif failure:
+        if failure and not self._may_fail(began):
             raise Violation("time: a request fails", f"{what} after {now - began:.2f} s, during {during}: {failure}")
-        else:
-            deadline = began + seconds + sum(it.stall for it in met)
+        # The other disturbances delay the request beyond the end of an outage, but do not prolong that.
+        outages = met if self._lacks_spare(began) else [it for it in met if it.stall == OUTAGE]
+        seconds = (limit(began) if callable(limit) else limit) + sum(it.stall for it in met if it not in outages)
+        deadline = max((it.recovered for it in outages), default=began) + seconds
         if now > deadline + self.allowance:
             raise Violation("time: a request stalls", f"{what} takes {now - began:.2f} s instead of {deadline - began:.2f}, during {during}")

@@ -128,7 +128,7 @@ class Survey:
         self._doubts = self.run.latency.since(time.monotonic())
 
     def _has_doubts(self) -> bool:
-        return any(it.ended + it.recovery >= time.monotonic() for it in self._doubts)
+        return any(it.recovered >= time.monotonic() for it in self._doubts)
 
     def _skipped(self, listing: View, change: Change) -> View:
         return {

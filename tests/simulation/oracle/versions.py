@@ -24,8 +24,8 @@ def lifecycle_day(run: Run) -> int:
 def clock_error(run: Run, began: float) -> float:
     """By how much something that was written then may expire early. Its date may lack the time for which a machine was paused or off."""
     now, met = time.monotonic(), run.latency.since(began)
-    missed = sum(min(it.ended, now) - it.began for it in met if it.what.startswith(("pause", "power")))
-    has_jumped = run.site.layout.datanodes == 1 and any(it.what.startswith("clock") for it in met)
+    missed = sum(min(it.ended, now) - it.began for it in met if it.kind in ("pause", "power"))
+    has_jumped = run.site.layout.datanodes == 1 and any(it.kind == "clock" for it in met)
     return CLOCK_TOLERANCE_SECONDS + missed + LONE_JUMP_SECONDS_MAX * has_jumped if met else 1
 
 

@@ -8,6 +8,7 @@ from tests.simulation.clients.file_system import Listing, Refused, logged_reques
 from tests.simulation.clients.hdfs.rpc import NameService
 from tests.simulation.clients.hdfs.streams import HdfsReader, HdfsWriter
 from tests.simulation.clients.hdfs.wire import Fields, Message
+from tests.simulation.oracle.latency import Limit
 from tests.simulation.outcomes import Failed
 from tests.simulation.run import Run
 
@@ -17,8 +18,7 @@ RENEWAL_SECONDS = 30
 
 
 class Hdfs:
-    def __init__(self, run: Run, hosts: Callable[[], list[str]], seconds: float, user: str = "root") -> None:
-        """`seconds` is the limit of a request without a fault."""
+    def __init__(self, run: Run, hosts: Callable[[], list[str]], seconds: Limit, user: str = "root") -> None:
         self.run, self.seconds, self.name = run, seconds, f"DFSClient_{user}"
         self.names = NameService(hosts, user, random.Random(f"{run.plan.schedule} {self.name}"), run.log)
         run.spawn("lease renewer", self.renew_leases)
