@@ -22,6 +22,8 @@ HOME = pathlib.Path("/var/tmp")
 WORK = HOME / "work"
 # What the caller of `run` has shared, by its name.
 SHARED = HOME / "shared"
+# The shared directory that has the input of a test, and takes its verdict and its logs.
+RESULTS = SHARED / "results"
 # The exit code of a run in which the library has failed.
 LIBRARY_FAILED = 70
 LIBRARY = str(SHARED / "liblockstep.so")

@@ -12,12 +12,11 @@ import pytest
 
 from tests.harness.plugin import new_work_directory
 from tests.harness.prerequisites import TARGET, UNAVAILABLE, virtual_environment
-from tests.lockstep import control, disk, launch
+from tests.lockstep import control, launch, work
+from tests.lockstep.launch import RESULTS
 
-# The directory that both share, as the second sees it, and its files.
-RESULTS = launch.SHARED / "results"
+# The files of the directory that both share.
 OPTIONS, REPORTS, OUTPUT = "options.pickle", "reports.jsonl", "output.txt"
-WORK_BYTES = 1 << 40
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -107,18 +106,11 @@ class Inside:
     def pytest_configure(self, config: pytest.Config) -> None:
         self.config = config
         vars(config.option).update(pickle.loads((RESULTS / OPTIONS).read_bytes()))
-        disk.adopt(launch.WORK, WORK_BYTES)
+        work.set_up()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         with (RESULTS / REPORTS).open("a") as file:
             print(json.dumps(self.config.hook.pytest_report_to_serializable(config=self.config, report=report)), file=file)
 
     def pytest_sessionfinish(self) -> None:
-        """Copies out the logs. The daemons' data end with the run, and the seed brings them back."""
-        for parent, directories, files in os.walk(launch.WORK):
-            directories[:] = [name for name in directories if name != "data"]
-            copies = RESULTS / os.path.relpath(parent, launch.WORK)
-            for name in files:
-                if name.endswith(".log") and "CURRENT" not in files:
-                    copies.mkdir(parents=True, exist_ok=True)
-                    shutil.copyfile(pathlib.Path(parent, name), copies / name)
+        work.save_logs()

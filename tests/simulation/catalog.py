@@ -111,6 +111,7 @@ def features() -> dict[str, type[Feature]]:
     return dict(sorted({feature.NAME: feature for feature in classes if "NAME" in vars(feature)}.items()))
 
 
+@functools.cache
 def actions(feature: str) -> dict[str, Action]:
     """By their full names, such as `objects.put`."""
     members = {name: getattr(features()[feature], name) for name in dir(features()[feature])}

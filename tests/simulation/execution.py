@@ -5,7 +5,6 @@ import hashlib
 import json
 import os
 import random
-import shutil
 import sys
 import threading
 import time
@@ -14,8 +13,8 @@ import traceback
 from tests.harness import invariants
 from tests.harness.clusters import Clusters
 from tests.harness.options import Options
-from tests.lockstep import control, disk
-from tests.lockstep.launch import SHARED, WORK
+from tests.lockstep import control, work
+from tests.lockstep.launch import RESULTS, SHARED, WORK
 from tests.simulation import catalog
 from tests.simulation.oracle import ending
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
@@ -23,8 +22,6 @@ from tests.simulation.plan import Plan, Step
 from tests.simulation.run import Run
 from tests.simulation.site import Site
 
-RESULTS = SHARED / "results"
-WORK_BYTES = 100 << 30
 # For each wait of a procedure.
 PATIENCE_SECONDS = 1200
 STEP_SECONDS_MAX = 3600
@@ -125,9 +122,8 @@ class Execution:
 
     def write_results(self) -> None:
         digest = hashlib.sha256()
-        for log in sorted(WORK.glob("*.log")):
+        for log in work.save_logs():
             digest.update(log.read_bytes())
-            shutil.copy(log, RESULTS)
         violation = self.run.violation
         verdict = {"rule": violation.rule, "details": violation.details} if violation else {}
         if control.is_virtual():
@@ -141,8 +137,7 @@ def main() -> None:
     features = [catalog.features()[name] for name in plan.features]
     gateways = sorted({gateway for feature in features for gateway in feature.GATEWAYS})
     settings = {key: value for feature in features for key, value in feature.SETTINGS.items()}
-    if control.is_virtual():
-        disk.adopt(WORK, WORK_BYTES)
+    work.set_up()
     clusters = Clusters(Options(SHARED / "ozone", WORK, patience=PATIENCE_SECONDS))
     clusters.enter_context(invariants.enabled())
     programs = {name: SHARED / name for feature in features for name in feature.PROGRAMS}

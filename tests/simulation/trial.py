@@ -43,7 +43,7 @@ class Trials:
         command = [sys.executable, "-S", "-m", "tests.simulation.execution", *(["--strict"] if self.is_strict else [])]
         environment = {"SIMULATION_AFTERWARDS": self.afterwards}
         code = launch.run(
-            command, plan.schedule, output, {**self.programs, "results": directory}, environment, is_virtual=REAL_TIME not in plan.features
+            command, plan.schedule, output, {**self.programs, launch.RESULTS.name: directory}, environment, is_virtual=REAL_TIME not in plan.features
         )
         if code or not (directory / "verdict.json").exists():
             return Verdict("the simulation has failed", f"exit code {code}\n{output.read_text(errors='replace')[-1500:]}")
