@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ],
         shared_bytes: &["extended", "identity"],
         eq: &[
+            "archive_admin.History",
             "archive_admin.Response",
             "extended.Envelope",
             "extended.RestorePlan",
@@ -42,6 +43,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "usage.Usage",
         ],
         non_exhaustive: &[
+            "epoch.EpochNotice",
+            "epoch.JobStep",
             "extended.Append",
             "extended.CheckAccess",
             "extended.Move",

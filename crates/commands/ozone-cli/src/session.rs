@@ -64,12 +64,12 @@ impl Session {
     }
 
     /// Creates a client for the given Ozone Managers. It prints the reason for a retry on stderr
-    /// whenever the reason changes.
+    /// whenever the reason changes. A command is one job, so it changes nothing after a restore.
     ///
     /// # Errors
     /// The configuration has no address for the OMs.
     pub fn client_of(&self, om: &OmAddress) -> Result<OzoneClient, Failure> {
-        let client = OzoneClient::new(&self.conf, om)?;
+        let client = OzoneClient::new(&self.conf, om)?.for_job();
         let last_reason = parking_lot::Mutex::new(String::new());
         client.om().observe(Arc::new(move |reason| {
             let mut last_reason = last_reason.lock();

@@ -91,7 +91,7 @@ impl System {
         Ok(Self {
             working_directory: format!("/user/{}", fs.client().user()),
             root: path.with_path("/"),
-            kind: Kind::Ozone { fs: Box::new(fs), runtime },
+            kind: Kind::Ozone { fs: Box::new(fs.for_job()), runtime },
         })
     }
 

@@ -134,6 +134,9 @@ impl Disk {
     fn new(session: Session) -> Self {
         let (log, session) = (Arc::clone(&session.log), Arc::new(session));
         log.spawn(Arc::clone(&session).watch());
+        if let Some(job) = log.directory.store.job() {
+            log.spawn(Arc::clone(&session).follow_epochs(job));
+        }
         Self { log, session }
     }
 

@@ -3,11 +3,13 @@
 mod bucket;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use hdds_client::reserve::Reserve;
 use om_proto::GarbageCondition;
+use ozone_client::om::Job;
 
 pub use bucket::BucketStore;
 
@@ -154,4 +156,9 @@ pub trait Store: Send + Sync {
 
     /// Fails if the bucket's settings would retain deleted keys, or cannot read their ranges.
     async fn check_suitable(&self) -> Result<()>;
+
+    /// The job that its requests belong to. After a restore of the OM, changes fail with [`DiskError::Store`] until that resumes.
+    fn job(&self) -> Option<Arc<Job>> {
+        None
+    }
 }

@@ -240,7 +240,7 @@ impl Exports {
         export: &str,
     ) -> Result<Attachment, DiskError> {
         let Path { volume, bucket, name, token } = Path::parse(export)?;
-        let store = BucketStore::open(self.client_of(user), volume, bucket).await?;
+        let store = BucketStore::open(self.client_of(user).for_job(), volume, bucket).await?;
         let export = format!(
             "{}/{name}{}",
             store.path(),

@@ -30,9 +30,9 @@ pub use namespace::cache::{Applied, TableCache};
 pub use namespace::{At, Namespace, cache, layout};
 pub use rows::agreed::Agreed;
 pub use rows::group_level::{Decision, GroupLevel};
-pub use rows::{acl, epoch, key, names, replication, tables};
+pub use rows::{acl, key, names, replication, tables};
 pub use rules::operation::Operation;
 pub use rules::{
-    Rules, conversion, deleted_keys, deletion, encryption, lease, lifecycle, limits, parts, quota,
-    references, request_type, reserved, rights, snapshots, tenants, usage, versions,
+    Rules, conversion, deleted_keys, deletion, encryption, epoch, lease, lifecycle, limits, parts,
+    quota, references, request_type, reserved, rights, snapshots, tenants, usage, versions,
 };

@@ -141,12 +141,6 @@ impl<'a> Namespace<'a> {
         self.agreed.level >= level
     }
 
-    /// Whether the OM was restored or recovered after this log index, so that acknowledged entries after it may be lost.
-    pub(crate) fn was_restored_since(&self, index: u64) -> Result<bool, DbError> {
-        let row = self.get_bytes(tables::META_SLOT, tables::EPOCH_KEY)?.unwrap_or_default();
-        Ok(crate::rows::epoch::parse(&row).is_some_and(|epoch| index <= epoch.number))
-    }
-
     /// The rows before this transaction.
     pub(crate) fn cache(&self) -> &'a TableCache {
         self.cache

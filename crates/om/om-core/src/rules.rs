@@ -8,6 +8,7 @@ pub mod deletion;
 pub(crate) mod directories;
 pub(crate) mod disks;
 pub mod encryption;
+pub mod epoch;
 pub(crate) mod extension;
 pub(crate) mod identities;
 pub(crate) mod implicit_directories;

@@ -17,8 +17,9 @@ use om_core::command::snapshot::inside;
 use om_core::command::{self, Answer, Unlocated};
 use om_core::request_type::{self, Route};
 use om_core::snapshots::View;
-use om_core::{Namespace, OmError, Operation, TableCache};
+use om_core::{Namespace, OmError, Operation, TableCache, epoch};
 use om_proto::extended::{self, Extended};
+use om_proto::recovery::JobStep;
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
     ReadConsistencyProto, RefetchSecretKeyResponse, SafeMode, SetSafeModeResponse, Status, Type,
@@ -151,6 +152,7 @@ impl Protocol for OzoneManagerProtocol {
         if matches!(method, gateways::HEARTBEAT | gateways::LIST | gateways::FORGET) {
             return Box::pin(self.0.serve_gateways(&context, method, request)).await;
         }
+        let step = JobStep::of(&request);
         let mut request = parse(request)?;
         if method == extended::METHOD {
             request.set_cmd_type(extended::CARRIER);
@@ -229,7 +231,7 @@ impl Protocol for OzoneManagerProtocol {
                 operation => {
                     let has_secret = vault::has_secret(&request);
                     // Boxed, to keep the future small for reads, which rarely wait.
-                    let reply = Box::pin(self.0.write(&context, operation, request)).await;
+                    let reply = Box::pin(self.0.write(&context, step, operation, request)).await;
                     reply.map(|reply| {
                         if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
                     })
@@ -252,7 +254,7 @@ impl Protocol for OzoneManagerProtocol {
         if let Some((log, entry)) = audited {
             log.note(audit::end(entry, &answer));
         }
-        answer
+        answer.map(|reply| self.0.with_epoch(step, reply))
     }
 }
 
@@ -300,6 +302,13 @@ impl Service {
         operation.extended().map(Extended::bucket).or_else(of_key).is_none_or(|bucket| {
             self.tables.look(|ns| om_core::rights::modes_need_groups(bucket, request, ns, rules))
         })
+    }
+
+    fn with_epoch(&self, step: Option<JobStep>, reply: Bytes) -> Bytes {
+        let Some(step) = step else { return reply };
+        // The tables that stand in during a Raft snapshot's installation have no epoch.
+        let Some(tables) = self.tables.current.open() else { return reply };
+        epoch::announce(&Namespace::new(&tables, &self.tables.agreed()), step, reply)
     }
 
     /// Makes the client fail over if a rejection may be due to this member's disk. A failed read can also surface as a denial.

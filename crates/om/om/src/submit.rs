@@ -9,10 +9,11 @@ use md5::{Digest, Md5};
 use om_core::command;
 use om_core::command::key::new_blocks::NewBlocks;
 use om_core::command::server::delegation_token;
-use om_core::{OmError, Operation, rights};
+use om_core::{OmError, Operation, epoch, rights};
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, CallOrigin};
 use om_proto::partial::is_rejection;
+use om_proto::recovery::JobStep;
 use om_proto::{OmRequest, OmResponse, Status, UserInfo, conversion};
 
 use crate::allocator::{session_that_ends, session_that_opens};
@@ -31,6 +32,7 @@ impl Service {
     pub(crate) async fn write(
         &self,
         context: &CallContext,
+        step: Option<JobStep>,
         operation: Operation,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
@@ -96,6 +98,12 @@ impl Service {
                 Located::Unwritable(containers) => new_blocks::exclude(&mut request, containers),
             }
             key = self.raft.own_call();
+        }
+        // This follows the retry cache, because a call that the restored state includes has succeeded.
+        if let Some(step) = step
+            && let Err(reply) = self.tables.look(|ns| epoch::admit(ns, step, &operation, &request))
+        {
+            return Ok(reply);
         }
         let may_be_cached = origin.is_some() && NewBlocks::of(request.cmd_type()).is_none();
         let counted = Counted::of(&request, &self.tables);

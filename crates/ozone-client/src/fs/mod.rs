@@ -25,6 +25,7 @@ mod trees;
 mod write;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdds_types::{Ec, ReplicationConfig};
@@ -110,8 +111,10 @@ pub struct OzoneFileSystem {
     /// Whether consumed space includes all replicas. Only `o3fs` counts a single replica.
     counts_replicas: bool,
     /// The cache of buckets by volume and name, with the time of each lookup.
-    buckets: Mutex<HashMap<(String, String), (Bucket, Instant)>>,
+    buckets: Arc<Mutex<BucketCache>>,
 }
+
+type BucketCache = HashMap<(String, String), (Bucket, Instant)>;
 
 impl OzoneFileSystem {
     /// The file system of `ofs://ADDRESS/`. Connects on first use.
@@ -152,13 +155,25 @@ impl OzoneFileSystem {
             volume: volume.to_owned(),
             bucket: bucket.to_owned(),
         });
-        Self { client, view, settings, counts_replicas: true, buckets: Mutex::default() }
+        Self { client, view, settings, counts_replicas: true, buckets: Arc::default() }
     }
 
     fn new(conf: &Configuration, client: OzoneClient, view: View) -> Result<Self, FsError> {
         let settings = FsSettings::load(conf).map_err(ClientError::from)?;
         let counts_replicas = view == View::Cluster;
-        Ok(Self { client, view, settings, counts_replicas, buckets: Mutex::default() })
+        Ok(Self { client, view, settings, counts_replicas, buckets: Arc::default() })
+    }
+
+    /// Returns this file system for one job of several steps; see [`OzoneClient::for_job`].
+    #[must_use]
+    pub fn for_job(&self) -> Self {
+        Self {
+            client: self.client.for_job(),
+            view: self.view.clone(),
+            settings: self.settings.clone(),
+            counts_replicas: self.counts_replicas,
+            buckets: Arc::clone(&self.buckets),
+        }
     }
 
     /// Returns the Ozone client on which this file system is built.

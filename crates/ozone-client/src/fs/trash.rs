@@ -140,22 +140,23 @@ impl<'a> Trash<'a> {
         immediately: bool,
         mut report: impl FnMut(Expunged, &str),
     ) -> Result<(), FsError> {
-        let roots = Box::pin(self.fs.trash_roots()).await?;
-        let om = self.fs.client.om();
+        let job = Trash { fs: &self.fs.for_job(), uri: self.uri };
+        let roots = Box::pin(job.fs.trash_roots()).await?;
+        let om = job.fs.client.om();
         let now = om.cluster_time().await?;
         let local = now.latest.with_timezone(&om.utc_offset(now.latest.timestamp_millis()).await?);
         if immediately {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, local, &mut report)).await?;
+                Box::pin(job.checkpoint(&root.path, local, &mut report)).await?;
             }
         }
-        let before = if immediately { i64::MAX } else { self.expired_before(now.earliest).await? };
+        let before = if immediately { i64::MAX } else { job.expired_before(now.earliest).await? };
         for root in &roots {
-            Box::pin(self.delete_checkpoints(&root.path, before, &mut report)).await?;
+            Box::pin(job.delete_checkpoints(&root.path, before, &mut report)).await?;
         }
         if !immediately && now.earliest == now.latest {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, local, &mut report)).await?;
+                Box::pin(job.checkpoint(&root.path, local, &mut report)).await?;
             }
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! Renaming and deleting files and trees.
 //!
 //! A bucket of layout FILE_SYSTEM_OPTIMIZED does either in one request. In one of layout LEGACY a
-//! directory is its keys, one after the other: an interrupted operation is left half done.
+//! directory is its keys, one after the other: an interrupted operation is left half done. It is a job,
+//! so it does not go on after a restore of the Ozone Manager.
 
 use compile_once::compile_once;
 use om_proto::{BucketLayoutProto, Status};
@@ -41,7 +42,7 @@ impl OzoneFileSystem {
         if found.layout == BucketLayoutProto::FileSystemOptimized {
             return self.rename_key(&found, &key, &new_key).await;
         }
-        self.rename_by_keys(&found, from, to).await
+        self.for_job().rename_by_keys(&found, from, to).await
     }
 
     async fn rename_key(&self, bucket: &Bucket, from: &str, to: &str) -> Result<bool, FsError> {
@@ -173,7 +174,7 @@ impl OzoneFileSystem {
         };
         let found = self.bucket(&volume, &bucket).await?;
         if key.is_empty() {
-            return self.delete_bucket(path, &found, recursive).await;
+            return self.for_job().delete_bucket(path, &found, recursive).await;
         }
         let optimized = found.layout == BucketLayoutProto::FileSystemOptimized;
         if !status.is_directory || optimized {
@@ -186,7 +187,7 @@ impl OzoneFileSystem {
         if !recursive && !self.list_page(path, None).await?.entries.is_empty() {
             return Err(FsError::NotEmpty(path.to_owned()));
         }
-        self.delete_below(&found, &format!("{key}/")).await?;
+        self.for_job().delete_below(&found, &format!("{key}/")).await?;
         self.keep_parent(path).await?;
         Ok(true)
     }
@@ -244,9 +245,9 @@ impl OzoneFileSystem {
     /// # Errors
     /// See [`FsError`].
     pub async fn delete_entries(&self, path: &str) -> Result<bool, FsError> {
-        let mut deleted = true;
-        for entry in self.list(path).await? {
-            deleted &= Box::pin(self.delete(&entry.path, true)).await?;
+        let (job, mut deleted) = (self.for_job(), true);
+        for entry in job.list(path).await? {
+            deleted &= Box::pin(job.delete(&entry.path, true)).await?;
         }
         Ok(deleted)
     }

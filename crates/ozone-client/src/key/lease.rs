@@ -100,7 +100,8 @@ impl OzoneClient {
             recover_lease_request: Some(Box::new(recover)),
             ..OmRequest::default()
         };
-        let reply = match self.om.submit(request).await {
+        let job = self.for_job();
+        let reply = match job.om.submit(request).await {
             Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => return Ok(false),
             reply => reply?
                 .recover_lease_response
@@ -110,7 +111,7 @@ impl OzoneClient {
         let visible = reply.key_info.ok_or(ClientError::Malformed("keyInfo"))?;
         let open = reply.open_key_info.ok_or(ClientError::Malformed("openKeyInfo"))?;
         let blocks = self.written_blocks(&visible, &open).await?;
-        match self.close_for_writer(volume, bucket, key, visible, blocks).await {
+        match job.close_for_writer(volume, bucket, key, visible, blocks).await {
             // Another recovery has finished first.
             Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => Ok(false),
             closed => closed.map(|()| true),

@@ -188,15 +188,16 @@ impl OzoneClient {
     /// [`ClientError`].
     pub async fn delete_all_versions(&self, volume: &str, bucket: &str) -> Result<(), ClientError> {
         let (mut name, mut id, mut locked) = (String::new(), String::new(), None);
+        let job = self.for_job();
         loop {
-            let page = self.list_versions(volume, bucket, "", (&name, &id), VERSIONS_MAX).await?;
+            let page = job.list_versions(volume, bucket, "", (&name, &id), VERSIONS_MAX).await?;
             let (versions, more) = page;
             if let Some(last) = versions.last() {
                 (name, id) = (last.key.summary.name.clone(), last.marker().to_owned());
                 let wanted =
                     versions.into_iter().map(|version| (version.key.summary.name, version.id));
                 let wanted = wanted.collect();
-                let outcomes = self.delete_versions(volume, bucket, wanted, false).await?;
+                let outcomes = job.delete_versions(volume, bucket, wanted, false).await?;
                 locked = locked.or(outcomes.into_iter().find_map(Result::err));
             }
             if !more {

@@ -132,7 +132,7 @@ impl OmClient {
     async fn read_at_leader(&self, id: CallId, body: Bytes) -> Result<Bytes, ClientError> {
         let mut request = OmRequest::decoded(&body).map_err(|error| super::undecodable(&error))?;
         request.read_consistency_hint = hint(ReadConsistencyProto::Default);
-        self.call(SUBMIT, id.again(), request.encoded().into()).await
+        self.call(SUBMIT, id.again(), self.encode(&request)).await
     }
 
     fn follower_failed(&self, error: &CallError) {
@@ -166,10 +166,9 @@ impl OmClient {
             loop {
                 sleep(PROBE_INTERVAL).await;
                 let Some(inner) = weak.upgrade() else { return };
-                if (Self { inner, s3: None, log_observer: None, disk_request: None, origin: None })
-                    .follower_serves()
-                    .await
-                {
+                let (s3, log_observer, disk_request, origin, job) = Default::default();
+                let client = Self { inner, s3, log_observer, disk_request, origin, job };
+                if client.follower_serves().await {
                     return;
                 }
             }

@@ -4,6 +4,7 @@ pub mod cluster;
 mod failover;
 mod follower;
 mod gateways;
+mod job;
 mod targets;
 mod time;
 
@@ -36,6 +37,7 @@ use crate::settings::FailoverSettings;
 use crate::{ClientError, OmError};
 use failover::{Failover, Next, Outcome};
 pub use gateways::LogObserver;
+pub use job::Job;
 pub use targets::{OmAddress, OmTarget};
 
 /// A method of a protocol on the wire.
@@ -117,6 +119,7 @@ pub struct OmClient {
     log_observer: Option<LogObserver>,
     pub(crate) disk_request: Option<DiskRequest>,
     origin: Option<CallOrigin>,
+    job: Option<Arc<Job>>,
 }
 
 struct Inner {
@@ -202,6 +205,7 @@ impl OmClient {
             log_observer: None,
             disk_request: None,
             origin: None,
+            job: self.job.clone(),
         }
     }
 
@@ -279,6 +283,7 @@ impl OmClient {
             log_observer: None,
             disk_request: None,
             origin: None,
+            job: None,
         })
     }
 
@@ -395,7 +400,15 @@ impl OmClient {
 
     /// Sends a request and returns the undecoded response. The future is boxed so that it is
     /// compiled once here, not in every crate that awaits it.
-    pub(crate) fn ask(&self, mut request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+    pub(crate) fn ask(&self, request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        let response = self.send(request);
+        match &self.job {
+            Some(job) => Box::pin(async { job.receive(response.await?) }),
+            None => response,
+        }
+    }
+
+    fn send(&self, mut request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
         request.trace_id = Some(trace::current());
         request.client_id =
             [self.disk_request.map_or("", DiskRequest::prefix), &self.inner.name].concat();
@@ -423,9 +436,9 @@ impl OmClient {
         request.read_consistency_hint = hint(consistency);
         if Extended::from_request(&request).is_some() {
             request.set_cmd_type(Type::UnknownCommand);
-            return Box::pin(self.ask_extended(request.encoded().into()));
+            return Box::pin(self.ask_extended(self.encode(&request)));
         }
-        let body = Bytes::from(request.encoded());
+        let body = self.encode(&request);
         let method = match request.cmd_type() {
             Type::TransferLeadership => Method { search_delay: ADMIN_SEARCH_DELAY, ..SUBMIT },
             _ => SUBMIT,

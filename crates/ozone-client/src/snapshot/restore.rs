@@ -84,7 +84,8 @@ impl OzoneClient {
         extraneous: Extraneous,
     ) -> Result<RestoreSummary, ClientError> {
         query.deletes = extraneous == Extraneous::Delete;
-        let mut run = Run { client: self, query, session: 0, summary: RestoreSummary::default() };
+        let client = &self.for_job();
+        let mut run = Run { client, query, session: 0, summary: RestoreSummary::default() };
         run.begin().await?;
         if run.session == 0 {
             return run.restore_listed().await.map(|()| run.summary);

@@ -94,11 +94,13 @@ impl Service {
     }
 
     /// Returns an Ozone client that acts on behalf of the request's caller, or `AccessDenied` if
-    /// there is no caller.
+    /// there is no caller. A change is one job: across a restore of the OM, it fails with a status
+    /// that makes the S3 client repeat all of it.
     pub fn client<T>(&self, request: &S3Request<T>) -> S3Result<OzoneClient> {
         let caller = RequestContext::of(&request.extensions).caller.as_ref();
         let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
-        Ok(Events::of(&request.extensions).observe(self.client_of(caller)))
+        let client = Events::of(&request.extensions).observe(self.client_of(caller));
+        Ok(if request.method.is_safe() { client } else { client.for_job() })
     }
 }
 

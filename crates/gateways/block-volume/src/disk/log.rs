@@ -343,14 +343,21 @@ impl Log {
         .await
     }
 
-    /// Checks that the log still has this writer's newest records. After a restore of the OM, a put would succeed behind a gap.
+    /// Checks the log, unless that has just been done. A put also succeeds behind a gap, if the disk was deleted, or if an OM that
+    /// ignores epochs was restored.
     pub async fn confirm(&self, stored: Option<RecordId>) -> Result<()> {
+        let confirmed = self.lock()?.confirmed;
+        if confirmed.is_some_and(|time| time.elapsed() < CONFIRMATION_LIFETIME) {
+            return Ok(());
+        }
+        self.check_records(stored).await
+    }
+
+    /// Fails the disk unless the log still has this writer's newest records.
+    pub async fn check_records(&self, stored: Option<RecordId>) -> Result<()> {
         loop {
             let (began, last, known, records) = {
                 let state = self.lock()?;
-                if state.confirmed.is_some_and(|time| time.elapsed() < CONFIRMATION_LIFETIME) {
-                    return Ok(());
-                }
                 (
                     Instant::now(),
                     state.image.head.last,

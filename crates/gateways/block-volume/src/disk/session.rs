@@ -10,13 +10,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ozone_client::om::Job;
 use ozone_gateway::MemoryBudget;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::log::Log;
-use super::retry::through_outages;
+use super::retry::{Retry, through_outages};
 use super::state::{JournalUse, Role, State};
 use super::{OpenOptions, maintenance};
 use crate::batch::Change;
@@ -203,6 +204,25 @@ impl Session {
             } else if let Err(error) = self.suspend_or_resume_journal().await {
                 tracing::debug!(%error, "failed to suspend or resume the journal of a disk");
             }
+        }
+    }
+
+    /// Resumes the disk's job after each restore of the OM that has left the log whole, and fails the disk after any other.
+    pub async fn follow_epochs(self: Arc<Self>, job: Arc<Job>) -> Result<()> {
+        loop {
+            let (epoch, mut retry) = (job.interrupted().await, Retry::default());
+            // A command also builds on what it has checked before it opened the disk.
+            if self.options.is_command {
+                let text = "the Ozone Manager was restored or recovered since this operation began. Run it again";
+                self.log.fail(DiskError::Invalid(text.to_owned()));
+            }
+            // A reader checks the log when it takes the disk.
+            let has_written = self.log.lock()?.role >= Role::Writer;
+            while has_written && let Err(error) = self.log.check_records(None).await {
+                drop(self.log.lock()?);
+                retry.pause(&self.log.directory, "check a disk after a restore", &error).await;
+            }
+            job.resume_in(epoch);
         }
     }
 

@@ -15,6 +15,7 @@ use om_proto::disks::{self, DiskRequest};
 use om_proto::{BucketLayoutProto, GarbageCondition, Status};
 use ozone_client::key::listing::Query;
 use ozone_client::key::{self, Extent, Key, NewKey, gdpr};
+use ozone_client::om::Job;
 use ozone_client::{Bucket, ClientError, OzoneClient};
 use quick_cache::sync::Cache;
 use tokio::time::Instant;
@@ -361,6 +362,10 @@ impl Store for BucketStore {
                 crate::error::optional(deleted.map_err(|error| error_of(key, error))).map(drop)
             }
         }
+    }
+
+    fn job(&self) -> Option<Arc<Job>> {
+        self.client.job()
     }
 
     async fn check_suitable(&self) -> Result<()> {

@@ -18,7 +18,7 @@ use ozone_db::DbError;
 
 pub use self::holders::abandoned;
 pub(crate) use self::holders::{
-    closes_acknowledged, confirm, follows_renames, is_reported, may_take_over, move_open_half,
+    closes_acknowledged, follows_renames, is_reported, may_take_over, move_open_half,
 };
 use crate::FeatureLevel;
 use crate::error::Failure;

@@ -210,7 +210,7 @@ impl Service {
             }
         }
         if let Some(owner) = bucket_owner {
-            let client = report.events.observe(self.client_of(&owner));
+            let client = report.events.observe(self.client_of(&owner).for_job());
             Box::pin(self.delete_entries(&request, &client, &bucket, of_owner, &mut report))
                 .await?;
         }

@@ -125,9 +125,9 @@ impl Call<'_> {
             Verdict::Silent if self.credential.role.is_some() => {
                 Err(denied(format!("no policy of the role allows {action}")))
             }
-            Verdict::Allow if !is_own => Ok(self.service.own_client().clone()),
+            Verdict::Allow if !is_own => Ok(self.service.own_client().for_job()),
             Verdict::Allow | Verdict::Silent => {
-                Ok(self.service.own_client().for_access_id(&self.credential.user))
+                Ok(self.service.own_client().for_access_id(&self.credential.user).for_job())
             }
         }
     }

@@ -11,11 +11,11 @@ use om_core::command::snapshot::{inside, restore};
 use om_core::command::{self, Answer};
 use om_core::quota::{Amount, directories};
 use om_core::snapshots::{diff, open_files};
-use om_core::{Failure, Namespace, Operation, TableCache, references};
+use om_core::{Failure, Namespace, Operation, TableCache, epoch, references};
 use om_proto::abort::Abort;
 use om_proto::extended::{self, Extended};
 use om_proto::fsck::{Inconsistency, Referrer, ScanResponse, ScanState, Scope, ServiceInfo};
-use om_proto::recovery::EpochResponse;
+use om_proto::recovery::{EpochResponse, JobStep};
 use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo};
 use prost::Message;
 
@@ -45,12 +45,17 @@ impl RpcTransport for Connection {
                 om_proto::recovery::METHOD => Ok(encode(&self.cluster.lock().epoch())),
                 om_proto::fsck::METHOD => Ok(encode(&self.cluster.lock().scan_references())),
                 _ => {
+                    let step = JobStep::of(&request);
                     let mut request =
                         OmRequest::decode(request).expect("the client encodes requests");
                     if method == extended::METHOD {
                         request.set_cmd_type(extended::CARRIER);
                     }
-                    let reply = self.submit(id, request).await;
+                    let mut reply = self.submit(id, step, request).await;
+                    if let Some(step) = step {
+                        reply =
+                            self.cluster.look(|ns| reply.map(|it| epoch::announce(ns, step, it)));
+                    }
                     self.cluster.transit().await;
                     reply
                 }
@@ -60,7 +65,12 @@ impl RpcTransport for Connection {
 }
 
 impl Connection {
-    async fn submit(&self, id: CallId, request: OmRequest) -> Result<Bytes, CallError> {
+    async fn submit(
+        &self,
+        id: CallId,
+        step: Option<JobStep>,
+        request: OmRequest,
+    ) -> Result<Bytes, CallError> {
         if request.cmd_type() == Type::ListS3Users
             && std::mem::take(&mut self.cluster.lock().fails_user_listing)
         {
@@ -71,6 +81,12 @@ impl Connection {
             .map_or_else(|| command::is_read(&request), |it| it.is_read())
         {
             return Ok(self.cluster.lock().read(self.user, &request, true));
+        }
+        if let Some(step) = step
+            && let operation = Operation::of_request(&request)
+            && let Err(reply) = self.cluster.look(|ns| epoch::admit(ns, step, &operation, &request))
+        {
+            return Ok(reply);
         }
         let ends_write = request.commit_key_request.as_ref().is_some_and(|commit| !commit.hsync())
             || matches!(

@@ -11,7 +11,7 @@ use crate::namespace::layout::Leaf;
 use crate::rows::key::{self, mark};
 use crate::rows::{replication, tables};
 use crate::rules::quota::{self, Amount};
-use crate::rules::{lease, lease_recovery};
+use crate::rules::{epoch, lease, lease_recovery};
 
 impl Write for AllocateBlockRequest {
     fn prepare(
@@ -65,7 +65,7 @@ impl Write for AllocateBlockRequest {
 
         if key::hsync_client(&key) == Some(self.client_id)
             && tx.ns.has_level(FeatureLevel::INTEGRITY)
-            && (skips_some || tx.ns.was_restored_since(key.update_id())?)
+            && (skips_some || epoch::may_lack_blocks(tx.ns, &key)?)
         {
             lease_recovery::note_discontinuity(&mut key, &block);
         }

@@ -16,7 +16,7 @@ use crate::rows::key::{self, mark};
 use crate::rows::{attributes, names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
 use crate::rules::object_model::{ObjectOperation, have_same_origin};
-use crate::rules::{inheritance, lease, lease_recovery};
+use crate::rules::{epoch, inheritance, lease, lease_recovery};
 
 impl Write for CommitKeyRequest {
     fn prepare(
@@ -69,7 +69,7 @@ impl Write for CommitKeyRequest {
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
             rows.check_data(&self, &bucket)?;
             if lease.is_hsync {
-                lease::confirm(tx.ns, &rows.open_row, &rows.open, tx.at)?;
+                epoch::confirm_lease(tx.ns, &rows.open_row, &rows.open, tx.at)?;
             }
             rows.refresh(&mut self, &bucket);
             if !tx.is_s3 {

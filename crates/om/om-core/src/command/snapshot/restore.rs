@@ -272,14 +272,7 @@ fn update_pin(
         );
         return Err(Failure::new(Status::FileNotFound, message));
     }
-    // Its plan would go on to the deletions without the batches that were lost.
-    if session != 0 && !restore.ends && tx.ns.was_restored_since(session)? {
-        let message = format!(
-            "Failed to restore snapshot {}: the Ozone Manager was restored or recovered since this restore began. Run it again",
-            restore.snapshot
-        );
-        return Err(Failure::new(Status::InvalidSnapshotError, message));
-    }
+    crate::epoch::check_restore(tx.ns, restore, session)?;
     let is_known =
         session == 0 || restore.begins || state.pins.iter().any(|pin| pin.session == session);
     if !is_known && !restore.ends {

@@ -9,46 +9,19 @@ use ozone_db::DbError;
 use super::{ExpiredLease, lease_of, open_half};
 use crate::FeatureLevel;
 use crate::namespace::layout::Bucket;
-use crate::namespace::{At, Namespace, each_row};
+use crate::namespace::{Namespace, each_row};
 use crate::rows::key::{self, mark};
 use crate::rows::{attributes, tables};
 use crate::rules::caller::Caller;
+use crate::rules::epoch;
 
 /// After this time, the leader tries again to close an abandoned file.
 const RETRY_MS: u64 = 30_000;
 
-/// Whether the OM was restored since the holder last allocated a block or reported an hsync. The file's close may be among the lost
-/// entries, and a client renews all its leases at once, so it would keep the file open without knowing.
-fn is_unconfirmed(ns: &Namespace<'_>, open: &KeyInfo) -> Result<bool, DbError> {
-    // An erasure-coded file has no hsync with which to confirm, and loses its data with its lease.
-    if open.ec_replication_config.is_some() {
-        return Ok(false);
-    }
-    let confirmed =
-        key::metadata(open, mark::CONFIRMED).and_then(|index| index.parse::<u64>().ok());
-    ns.was_restored_since(open.update_id.max(confirmed).unwrap_or(0))
-}
-
-/// Notes an hsync. The update id stays, since the next block may still follow one that the restore has lost.
-pub(crate) fn confirm(
-    ns: &mut Namespace<'_>,
-    row: &[u8],
-    open: &KeyInfo,
-    at: At,
-) -> Result<(), DbError> {
-    let is_new = open.update_id == Some(at.index);
-    if !is_new && attributes::holder(open).is_some() && is_unconfirmed(ns, open)? {
-        let mut open = open.clone();
-        key::set_metadata(&mut open, mark::CONFIRMED, &at.index.to_string());
-        ns.put(&tables::OPEN_FILE, row.to_vec(), &open);
-    }
-    Ok(())
-}
-
 /// Only the leader knows this.
 fn last_renewal(ns: &Namespace<'_>, open: &KeyInfo, now: u64) -> Result<u64, DbError> {
     let renewed = match attributes::holder(open) {
-        Some(_) if is_unconfirmed(ns, open)? => ns.cache().renewals.since(),
+        Some(_) if epoch::is_lease_unconfirmed(ns, open)? => ns.cache().renewals.since(),
         Some(holder) => ns.cache().renewals.last(&holder),
         None => 0,
     };
