@@ -446,7 +446,7 @@ impl<C: Cluster> Check<'_, C> {
         }
         for batch in old.chunks_mut(RECLAIM_BATCH_BLOCKS) {
             let blocks = batch.iter().map(|one| ((one.container_id, one.local_id), one.length));
-            if let Err(error) = self.cluster.delete(&blocks.collect::<Vec<_>>()).await {
+            if let Err(error) = self.cluster.delete(&Vec::from_iter(blocks), service.epoch).await {
                 return self.problem(format!("failed to reclaim blocks: {error}"));
             }
             batch.iter_mut().for_each(|block| block.reclaimed = true);

@@ -35,8 +35,8 @@ pub(crate) trait Cluster {
     /// Asks the datanodes that SCM names for a container, or all that it knows.
     async fn holdings(&self, container: i64, everywhere: bool) -> Result<Holdings, FsckError>;
 
-    /// Hands blocks, with their lengths, to SCM's block deletion.
-    async fn delete(&self, blocks: &[(BlockKey, u64)]) -> Result<(), String>;
+    /// Hands blocks, with their lengths, to SCM's block deletion, which rejects them if the OM's `epoch` has been replaced.
+    async fn delete(&self, blocks: &[(BlockKey, u64)], epoch: u64) -> Result<(), String>;
 }
 
 /// What a scan returns beside the references.

@@ -117,7 +117,7 @@ impl Cluster for Fake {
         Ok(Holdings { replication: Some(replication), replicas })
     }
 
-    async fn delete(&self, blocks: &[(BlockKey, u64)]) -> Result<(), String> {
+    async fn delete(&self, blocks: &[(BlockKey, u64)], _: u64) -> Result<(), String> {
         self.deleted.borrow_mut().extend(blocks.iter().map(|(key, _)| *key));
         Ok(())
     }

@@ -9,10 +9,12 @@ use hdds_client::scm::{ScmBlockClient, ScmClient, ScmError};
 use hdds_proto::block::KeyBlocks;
 use hdds_proto::block::delete_scm_block_result::Result as DeleteResult;
 use hdds_proto::hdds::{BlockId, ContainerBlockId, LifeCycleState};
+use hdds_proto::recovery::{Epoch, Sender};
 use hdds_types::ContainerId;
 use om_proto::fsck::{Referrer, Scope};
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
+use prost::Message;
 
 use crate::cluster::{BlockKey, Cluster, Datanode, Holdings, View};
 use crate::{FsckError, Namespace};
@@ -104,7 +106,10 @@ impl Cluster for Remote<'_> {
         Ok(self.replicas.holdings(container, everywhere).await?)
     }
 
-    async fn delete(&self, blocks: &[(BlockKey, u64)]) -> Result<(), String> {
+    async fn delete(&self, blocks: &[(BlockKey, u64)], epoch: u64) -> Result<(), String> {
+        // The scan has only the number. SCM knows the service by the name that it was created with.
+        let current = crate::epoch(self.client.om(), false).await.map_err(|it| it.to_string())?;
+        let sender = Sender { epoch: current.map(|it| Epoch { number: epoch, ..it.epoch }) };
         let text = |error: ScmError| error.to_string();
         let scm = ScmBlockClient::from_conf(self.conf, self.client.user());
         let scm = scm.map_err(|error| error.to_string())?;
@@ -124,7 +129,8 @@ impl Cluster for Remote<'_> {
             key.replicated_size.push(length);
             key.size_per_replica.push(length);
         }
-        let results = scm.delete_key_blocks(vec![key]).await.map_err(text)?;
+        let results =
+            scm.delete_key_blocks_with(vec![key], &sender.encode_to_vec()).await.map_err(text)?;
         let results: Vec<_> = results.iter().flat_map(|key| &key.block_results).collect();
         match results.iter().find(|block| block.result() != DeleteResult::Success) {
             Some(block) => Err(format!("SCM answered {}", block.result().as_str_name())),

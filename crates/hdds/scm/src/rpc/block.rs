@@ -117,7 +117,7 @@ impl BlockProtocol {
             Ok(Type::DeleteScmKeyBlocks) => {
                 super::recovery::renew_window(&self.0).await?;
                 let _shared = self.0.recovery.read().await;
-                // Java Ozone, earlier releases and fsck name no epoch.
+                // Java Ozone and earlier releases name no epoch.
                 if let Some(epoch) = decode::<Sender>(encoded)?.epoch {
                     self.0.shared.with(|core, now| core.check_sender(&epoch, now))?;
                 }
