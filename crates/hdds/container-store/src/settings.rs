@@ -64,6 +64,8 @@ pub struct StoreSettings {
     pub container_bytes_max: u64,
     /// `hdds.container.chunk.write.sync`, true (Java Ozone: false): sync every chunk before it is acknowledged.
     pub sync_chunks: bool,
+    /// Whether Raft logs are in the metadata directory, and so are lost with its disk.
+    pub has_logs_in_metadata: bool,
     /// `ozonide.datanode.direct.io.min.size`, 512 KB: pieces of block files from this size on are written
     /// and read past the page cache, in bytes; 0: none.
     pub direct_bytes_min: u64,
@@ -104,6 +106,7 @@ impl StoreSettings {
             container_bytes_max: 5 << 30,
             host: Host::default(),
             sync_chunks: true,
+            has_logs_in_metadata: false,
             direct_bytes_min: 512 << 10,
             verify_on_write: false,
             verify_descriptors: true,

@@ -11,6 +11,7 @@
 //! therefore never retried: the replica becomes UNHEALTHY and no snapshot is taken, which keeps the log that has the data.
 
 use std::io;
+use std::sync::Arc;
 
 use ozone_db::{Batch, Durability};
 
@@ -86,6 +87,26 @@ impl ContainerStore {
             return Ok(());
         }
         self.sync_data(container)?;
+        self.sync_rows(container)
+    }
+
+    /// As [`Self::sync_committed`], for a container of the archive, which must also outlive the metadata disk. If that has the Raft
+    /// logs, the other open containers of the volume are synced too, since the archived keys refer to their blocks.
+    ///
+    /// # Errors
+    /// I/O failed for the archive's container, now or earlier.
+    pub fn sync_archive(&self, container: &Container) -> Result<(), StoreError> {
+        if !self.settings.has_logs_in_metadata {
+            return self.sync_committed(container);
+        }
+        let mut open = self.writable_containers();
+        open.retain(|it| Arc::ptr_eq(it.volume(), container.volume()) && it.id() != container.id());
+        for other in open.iter().filter(|it| it.is_on_disk() && it.doubt().is_none()) {
+            // The failure makes that replica UNHEALTHY, and must not stop the archive.
+            let _ = self.sync_data(other);
+        }
+        self.sync_data(container)?;
+        // The containers of a volume share their database.
         self.sync_rows(container)
     }
 

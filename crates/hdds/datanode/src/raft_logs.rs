@@ -8,9 +8,9 @@ use ozone_daemon::directories::{Component, ratis_directory};
 /// The name of the Raft log directory on each data volume.
 const FOLDER: &str = "raft-log";
 
-/// Returns the default Raft log directories. A new datanode with several volumes has one on each,
-/// so that pipelines do not wait for each other. A datanode that was first started by Java Ozone or
-/// an earlier version keeps its log in the metadata directory.
+/// Returns the default Raft log directories. A new datanode has one on each volume, so that
+/// pipelines do not wait for each other, and the volumes alone have all acknowledged data. A datanode
+/// that has begun with its log in the metadata directory, as under Java Ozone, keeps it there.
 ///
 /// # Errors
 /// A directory that may hold a log cannot be read.
@@ -19,7 +19,7 @@ pub fn directories(metadata: &Path, disks: &[PathBuf]) -> anyhow::Result<Vec<Pat
     let began_so = on_disks.iter().any(|log| log.is_dir());
     let usual = ratis_directory(metadata, Component::Datanode)?;
     let is_new = !usual.exists() && disks.iter().all(|disk| !disk.join("hdds").exists());
-    Ok(if began_so || is_new && disks.len() > 1 { on_disks } else { vec![usual] })
+    Ok(if began_so || is_new && !disks.is_empty() { on_disks } else { vec![usual] })
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
         let disks = ["a", "b"].map(|name| base.path().join(name));
         let found = |disks: &[PathBuf]| directories(&metadata, disks).unwrap();
         let usual = [metadata.join("datanode.ratis")];
-        assert_eq!(found(&disks[..1]), usual);
+        assert_eq!(found(&disks[..1]), [disks[0].join(FOLDER)]);
         let spread = disks.clone().map(|disk| disk.join(FOLDER));
         assert_eq!(found(&disks), spread);
 

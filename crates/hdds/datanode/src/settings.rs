@@ -174,12 +174,15 @@ impl DatanodeSettings {
             .iter()
             .map(|entry| location::directory(entry))
             .collect();
-        let store = StoreSettings::load(conf, metadata.clone())?;
+        let mut store = StoreSettings::load(conf, metadata.clone())?;
         let has_log_volumes = !ratis_storage.is_empty();
+        let disks: Vec<PathBuf> = store.volumes.iter().map(|disk| disk.root.clone()).collect();
         if !has_log_volumes {
-            let disks: Vec<PathBuf> = store.volumes.iter().map(|disk| disk.root.clone()).collect();
             ratis_storage = raft_logs::directories(&metadata, &disks)?;
         }
+        store.has_logs_in_metadata = ratis_storage.iter().any(|log| {
+            log.starts_with(&metadata) && !disks.iter().any(|disk| log.starts_with(disk))
+        });
         Ok(Self {
             security_directory: security_directory(conf, &metadata)?,
             id_dir: match conf.get("ozone.scm.datanode.id.dir")? {

@@ -36,7 +36,10 @@ pub(super) fn get_block(
     let range = chunk_data.offset..chunk_data.offset.saturating_add(chunk_data.len);
     let block = store.get_block_range(container, id, &range)?;
     if chunk_data.metadata.iter().any(|pair| pair.key == hdds_client::command::SYNC) {
-        store.sync_committed(container)?;
+        match block.metadata.iter().any(|pair| pair.key == hdds_types::archive::SERVICE_KEY) {
+            true => store.sync_archive(container)?,
+            false => store.sync_committed(container)?,
+        }
     }
     let Some(parts) = request.read_block.as_ref().and_then(|_| parts(&block.chunks, &range)) else {
         return Ok((block, None));

@@ -443,7 +443,7 @@ async fn what_scm_is_asked_for_is_asked_again_when_scm_wanted_a_registration_fir
 /// Orders a pipeline that cannot be made, and waits until SCM is asked to close it.
 async fn pipeline_is_given_back(cluster: Cluster) {
     let pipeline = PipelineId::random();
-    let logs = cluster.dir.path().join("dn0/meta/datanode.ratis");
+    let logs = cluster.dir.path().join("dn0/data/raft-log");
     std::fs::create_dir_all(&logs).unwrap();
     // No directory for the log of this group can be made.
     std::fs::write(logs.join(pipeline.to_string()), b"in the way").unwrap();
