@@ -63,6 +63,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         eq: &[
             "recovery.Cancel",
             "recovery.Describe",
+            "recovery.Kept",
             "recovery.Request",
             "recovery.Response",
             "recovery.State",

@@ -103,6 +103,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The archive of {{ $labels.instance }} lacks the changes of the last {{ $value | humanizeDuration }}"}
+      - alert: CannotRestore
+        expr: archive_metrics_cannot_restore > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} finds no state on the datanodes that can be restored; see `ozone admin status`"}
+      - alert: ArchiveUnreadable
+        expr: archive_metrics_unreadable_blocks > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot read {{ $value }} blocks of its archive; see `ozone admin status`"}
       - alert: ArchiveSuspended
         expr: archive_metrics_suspended > 0
         for: 0m
@@ -112,7 +122,7 @@ groups:
         expr: max(scm_recovery_metrics_deletion_holds and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
         for: 1d
         labels: {severity: warning}
-        annotations: {summary: "No space is freed since a restore or recovery; see `ozone admin status`"}
+        annotations: {summary: "No space is freed during a hold; see `ozone admin status`"}
       - alert: ClusterNearlyFull
         expr: max(scm_node_manager_total_remaining / scm_node_manager_total_capacity and on(instance) scmha_metrics_scmha_leader_state == 1) < 0.15
         for: 15m

@@ -28,14 +28,13 @@ describe("the console", () => {
   });
   after(() => browser.close());
 
-  test("the overview shows the archive's lag, size and window", async (t) => {
+  test("the overview shows the archive's lag and size, and what it can restore", async (t) => {
     const local = await cluster("archived", ["ozonide.om.archive.enabled=true", "ozonide.om.archive.window=2h"], []);
     const page = await open(t, browser, local.url);
     const tile = page.locator(".tile", { hasText: "Archive" });
     await tile.getByText("Up to date").waitFor();
     await tile.getByText(/^[1-9].*B of the namespace on the datanodes$/).waitFor();
-    await tile.getByText(/^Restores up to 2 h/).waitFor();
-    await tile.getByText(/^Oldest state: \d/).waitFor();
+    await tile.getByText(/^Can restore from \d.* to \d/).waitFor();
     await inspect(page, "overview-archive");
   });
 

@@ -58,3 +58,16 @@ tests:
           - exp_labels: {severity: critical, job: ozone-om, instance: om1}
             exp_annotations: {summary: "The database of ozone-om at om1 differs from that of another member"}
       - {eval_time: 16m, alertname: MembersDiverged, exp_alerts: *diverged}
+
+  - name: one archive takes ten minutes to begin, and another never does
+    interval: 1m
+    input_series:
+      - {series: 'archive_metrics_cannot_restore{instance="om1"}', values: 1x10 0x10}
+      - {series: 'archive_metrics_cannot_restore{instance="om2"}', values: 1x20}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: CannotRestore}
+      - eval_time: 17m
+        alertname: CannotRestore
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: om2}
+            exp_annotations: {summary: "om2 finds no state on the datanodes that can be restored; see `ozone admin status`"}

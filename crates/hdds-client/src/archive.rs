@@ -72,6 +72,8 @@ pub struct Locations {
     pub containers: Vec<Container>,
     /// When an administrator last freed what the windows kept, in milliseconds since 1970.
     pub window_dropped_ms: u64,
+    /// The past times whose keys have all their blocks; `None` from an earlier release.
+    pub kept: Option<hdds_proto::recovery::Kept>,
     /// By UUID.
     pub datanodes: BTreeMap<String, Registered>,
 }
@@ -86,7 +88,7 @@ impl Locations {
         while let Some(start) = next {
             let page = scm.call_extension::<Response>(METHOD, &Request { start }).await?;
             let Some(page) = page else { return Ok(None) };
-            all.window_dropped_ms = page.window_dropped_ms;
+            (all.window_dropped_ms, all.kept) = (page.window_dropped_ms, page.kept);
             all.containers.extend(page.containers);
             all.datanodes.extend(page.datanodes.into_iter().filter_map(|it| {
                 let node = Node::from_wire(&it.details)?;

@@ -47,6 +47,8 @@ pub struct Report {
     pub storage: Option<Storage>,
     /// The leading OM's archive, or else the best of another member, with the size of all.
     pub archive: Option<ArchiveState>,
+    /// What the archive can restore, or why nothing.
+    pub recovery_points: String,
     /// Those that have run since the Ozone Managers started.
     pub gateways: Vec<Gateway>,
     /// Running daemons whose HTTP port returned no diagnosis.
@@ -90,8 +92,19 @@ pub async fn report(
     let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
     let archive = archive_of(&members.ozone_managers);
+    let recovery_points = recovery::summary(archive.as_ref(), &members.ozone_managers);
     let releases = releases::of(&members, datanodes, &gateways);
-    Ok(Report { status, problems, members, storage, archive, gateways, not_diagnosed, releases })
+    Ok(Report {
+        status,
+        problems,
+        members,
+        storage,
+        archive,
+        recovery_points,
+        gateways,
+        not_diagnosed,
+        releases,
+    })
 }
 
 fn archive_of(members: &[Member]) -> Option<ArchiveState> {

@@ -60,7 +60,7 @@ pub struct Member {
     pub readiness: Option<Readiness>,
     /// `None` for one that is down, and for one of Java Ozone unless it is the leading SCM.
     #[serde(skip)]
-    pub(crate) cluster_id: Option<String>,
+    pub cluster_id: Option<String>,
     #[serde(skip)]
     pub(crate) findings: Findings,
     /// What the findings of other daemons call it.
@@ -137,6 +137,14 @@ impl<'a> Prober<'a> {
     /// The configuration is malformed.
     pub fn new(conf: &'a Configuration, user: &str) -> anyhow::Result<Self> {
         Ok(Self { conf, rpc: RpcClient::new(ClientSettings::read(conf)?, user), http: None })
+    }
+
+    /// One that also determines readiness and cluster ids.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub fn thorough(conf: &'a Configuration, user: &str) -> anyhow::Result<Self> {
+        Ok(Self::new(conf, user)?.with_health(crate::findings::client(conf)?))
     }
 
     /// Also fetches readiness and findings.

@@ -102,7 +102,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
     problems.extend(of_service("om", "Ozone Manager", &members.ozone_managers, &daemons));
     problems.extend(of_service("scm", "SCM", &members.scms, &daemons));
     problems.extend(daemons.problems());
-    problems.extend(archive::of(&members.ozone_managers));
+    problems.extend(archive::of(&members.ozone_managers, datanodes));
     problems.extend(recovery::of_ozone_managers(&members.ozone_managers));
     match storage {
         Some(Ok(storage)) => {
@@ -151,10 +151,7 @@ fn of_clusters(members: &Members) -> Vec<Problem> {
                 &member_subject(title, member),
                 &format!("belongs to the cluster {id}, not to {common}"),
                 "the other daemons do not work with it",
-                &match members.len() {
-                    1 => format!("check its address. If it was initialized by mistake: stop it, move the directories `{command}*` out of its metadata directory, and see docs/recover/recovery.md"),
-                    _ => format!("check its address. If it was initialized by mistake: stop it, `ozone repair reset --{command}`, then `ozone {command} --bootstrap`"),
-                },
+                &format!("check its address. If it was initialized by mistake: stop it, and `ozone repair restore --{command}` there"),
             ));
         }
     }
@@ -178,7 +175,7 @@ fn of_service(
         let (running, all) = (members.len() - count(Role::Down), members.len());
         let message = format!("no leader; {running} of {all} members are running");
         let advice = format!(
-            "start the members that are down. If a majority has lost its disks: `ozone repair recover --{command}` on the survivor"
+            "start the members that are down. If a majority has lost its disks: stop the survivor, and `ozone repair restore --{command}` there"
         );
         let action = "requests wait; a leader is elected once a majority with its state is running";
         let no_leader = problem(Severity::Critical, title, &message, action, &advice);
@@ -206,12 +203,7 @@ fn of_service(
         problems.extend(match (member.role, unready) {
             (Role::Down, _) => {
                 let action = if has_leader { "the other members serve" } else { "requests wait" };
-                let lost = format!("`ozone repair rebuild --{command}`, or from a backup `ozone repair restore DIR --{command}`");
-                let advice = match members.len() {
-                    1 => format!("start `ozone {command}`. If its disk is lost: {lost}"),
-                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: {lost}"),
-                    _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`. If another member was restored or recovered: `ozone repair reset --{command}` before that"),
-                };
+                let advice = format!("start `ozone {command}`. If its disk is lost or it does not start: `ozone repair restore --{command}` there");
                 let down = problem(severity, subject, &format!("down: {error}"), action, &advice);
                 Some(down.lasting(daemons.seconds_unreachable(&member.peer_names)))
             }
@@ -222,12 +214,12 @@ fn of_service(
             // The leader's safe mode is a problem of its own, with the rules.
             (Role::Leader, Some(_)) if member.has(Condition::SafeMode) => None,
             (_, Some(readiness)) if member.has(Condition::Diverged) => {
-                let advice = format!("start the members that are down. If all differ: stop them, and `ozone repair recover --{command}` on the one to keep");
+                let advice = format!("start the members that are down. If all differ: stop them, and `ozone repair restore --{command} --state 1` on the one to keep");
                 let diverged = problem(severity, subject, &readiness.reason, "it rejects requests until a majority agrees", &advice);
                 Some(diverged.lasting(member.findings.seconds(Kind::NotReady, "")))
             }
             (_, Some(readiness)) if member.has(Condition::Rival) => {
-                let advice = format!("stop it, `ozone repair reset --{command}`, and `ozone {command} --bootstrap`. To keep it instead, stop the other leader and restart this one");
+                let advice = format!("stop it, and `ozone repair restore --{command}` there. To keep it instead, stop the other leader and restart this one");
                 let rival = problem(severity, subject, &readiness.reason, "it rejects requests until it is restarted", &advice);
                 Some(rival.lasting(member.findings.seconds(Kind::NotReady, "")))
             }
@@ -255,7 +247,10 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             "SCM",
             &format!("in safe mode, until: {}", rules.join("; ")),
             "writes wait until enough datanodes have reported",
-            "start the missing datanodes. If they or their containers are permanently lost: `ozone admin safemode exit`",
+            match storage.datanodes.is_empty() && storage.containers.values().all(|count| *count == 0) {
+                true => "start the datanodes. If they have data, SCM was started on an empty disk: stop all OMs and SCMs, and `ozone repair restore` on one machine",
+                false => "start the missing datanodes. If they or their containers are permanently lost: `ozone admin safemode exit`",
+            },
         ).lasting(seconds));
     } else if let Some(full) = scm.of(Kind::NoSpace).find(|it| it.object == copies.to_string()) {
         problems.push(out_of_space(&format!("replication factor {copies}"), full));

@@ -1,7 +1,10 @@
-//! Holds and backups, as the leading SCM knows them.
+//! Holds and backups, as the leading SCM knows them, and what the archive can restore.
 
 use hdds_proto::recovery::{Cause, Hold, Response, State};
+use ozone_http::diagnosis::{ArchiveState, NoArchive};
 use serde::Serialize;
+
+use crate::Member;
 
 /// Holds and backups.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -11,20 +14,38 @@ pub struct Recovery {
     /// Why deletions are on hold, each with its duration in seconds.
     #[serde(skip)]
     pub(crate) holds: Vec<(String, u64)>,
+    /// Whether one of the holds is for a lost part of SCM's history.
+    #[serde(skip)]
+    pub(crate) has_lost_history: bool,
     /// Nothing is deleted until an administrator releases the hold.
     pub on_hold: bool,
     /// Of several OM services, the oldest.
     pub newest_backup_age_seconds: Option<u64>,
     /// Backups whose blocks are kept.
     pub protected_backups: usize,
-    /// Deleted blocks that are kept for them and for the window of an archive, on all replicas.
+    /// Deleted blocks that are kept for them and for the retention time, on all replicas.
     pub protected_bytes: u64,
+}
+
+/// Why the leader has no archive, or else another member.
+pub(crate) fn absence(members: &[Member]) -> Option<&NoArchive> {
+    let reported =
+        members.iter().filter_map(|it| Some((it.role, it.findings.diagnosis.no_archive.as_ref()?)));
+    reported.min_by_key(|(role, _)| *role).map(|(_, absence)| absence)
+}
+
+pub(crate) fn summary(archive: Option<&ArchiveState>, members: &[Member]) -> String {
+    let reported = match archive {
+        Some(archive) => archive.summary.clone(),
+        None => absence(members).map(NoArchive::summary),
+    };
+    reported.unwrap_or_else(|| "unknown: the Ozone Managers do not report it".to_owned())
 }
 
 /// What has caused each hold, and since when. An SCM that has lost its history takes every epoch for a new one, so its own hold
 /// stands for all.
 pub fn hold_causes(state: &State) -> Vec<(String, u64)> {
-    let own = state.holds.iter().find(|hold| hold.epoch.is_none());
+    let own = state.holds.iter().find(|hold| hold.is_for_lost_history());
     let holds = own.map_or(&state.holds[..], std::slice::from_ref);
     let mut causes: Vec<_> = holds.iter().map(|hold| (cause(hold), hold.since_ms)).collect();
     causes.dedup_by(|later, earlier| later.0 == earlier.0);
@@ -39,6 +60,7 @@ fn cause(hold: &Hold) -> String {
         Some(epoch) => {
             format!("the OM service {} was restored from a backup or its archive", epoch.service)
         }
+        None if hold.is_requested => "an administrator has requested it".to_owned(),
         None => "SCM was restored, recovered or rebuilt".to_owned(),
     }
 }
@@ -53,9 +75,10 @@ impl From<Response> for Recovery {
                 .into_iter()
                 .map(|(it, since)| (it, seconds(since)))
                 .collect(),
+            has_lost_history: state.holds.iter().any(Hold::is_for_lost_history),
             on_hold: !state.holds.is_empty(),
             newest_backup_age_seconds: complete.map(|backup| seconds(backup.taken_ms)).max(),
-            protected_backups: state.protections.iter().filter(|it| !it.is_window).count(),
+            protected_backups: state.protections.iter().filter(|it| it.is_backup()).count(),
             protected_bytes,
         }
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use chrono::DateTime;
 use indicatif::HumanBytes;
 
 use crate::{Member, Recovery, ReleaseInUse, Report, Storage};
@@ -57,15 +56,9 @@ impl Display for Report {
             write!(f, "\nArchive         {state} {lag}, {bytes} before replication")?;
             if archive.window_seconds > 0 {
                 write!(f, ", window {}", duration(archive.window_seconds))?;
-            } else if archive.restorable {
-                write!(f, ", restores only the latest state")?;
-            }
-            let oldest = archive.oldest_restorable_seconds;
-            if let Some(time) = oldest.and_then(|it| DateTime::from_timestamp(it.cast_signed(), 0))
-            {
-                write!(f, ", restores back to {time}")?;
             }
         }
+        write!(f, "\nRecovery        {}", self.recovery_points)?;
         let mut gateways = BTreeMap::<String, u64>::new();
         for gateway in &self.gateways {
             *gateways.entry(format!("{} {}", gateway.kind, upper(gateway.state))).or_default() += 1;

@@ -131,13 +131,15 @@ pub fn check_namespace<'a>(
     })
 }
 
-/// Ends the hold after a restore or recovery, once the queued deletions of referenced blocks are cancelled.
+/// Ends the hold after a restore or recovery, once the queued deletions of referenced blocks are cancelled. `keep` says
+/// what stays of the states that the hold has kept.
 ///
 /// # Errors
 /// The hold stays then, and the call can be repeated.
 pub fn release<'a>(
     client: &'a OzoneClient,
     scm: &'a ScmClient,
+    keep: hdds_proto::recovery::Keep,
 ) -> LocalBoxFuture<'a, Result<Released, FsckError>> {
-    Box::pin(release::run(client.om(), scm))
+    Box::pin(release::run(client.om(), scm, keep))
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use hdds_client::scm::ScmClient;
 use hdds_proto::recovery::{
-    self, Cancel, Cause, Command, Describe, Description, KeptBlocks, Request, Response,
+    self, Cancel, Cause, Command, Describe, Description, Keep, KeptBlocks, Request, Response,
 };
 use om_proto::fsck::{Referrer, ReferrerKind, Scope};
 use om_proto::recovery::{EpochRequest, EpochResponse};
@@ -49,7 +49,7 @@ pub async fn epoch(om: &OmClient, releases: bool) -> Result<Option<EpochResponse
     }
 }
 
-pub(crate) async fn run(om: &OmClient, scm: &ScmClient) -> Result<Released, FsckError> {
+pub(crate) async fn run(om: &OmClient, scm: &ScmClient, keep: Keep) -> Result<Released, FsckError> {
     let unsupported = "the leading Ozone Manager is Java Ozone or an earlier release, which cannot release a hold";
     let unsupported = || FsckError::Scan(unsupported.to_owned());
     let EpochResponse { epoch: own, is_on_hold: was_on_hold, owner, cluster_id: of_om } =
@@ -110,6 +110,7 @@ pub(crate) async fn run(om: &OmClient, scm: &ScmClient) -> Result<Released, Fsck
         let (owner, containers) = (owner.clone(), batch.to_vec());
         send(Command::Describe(Describe { owner, containers, adopts_unreferenced: true })).await?;
     }
+    send(Command::Keep(keep)).await?;
     send(Command::Release(own)).await?;
     epoch(om, false).await?;
     Ok(Released { was_on_hold, kept_blocks: Some(kept_blocks) })

@@ -1,7 +1,7 @@
 //! `ozone admin archive`: the copy of the namespace on the datanodes.
 
 #[cfg(feature = "daemons")]
-mod rehearsal;
+pub(super) mod rehearsal;
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 
 use super::fsck::{Target, failure};
-use super::recovery::time;
+use super::recovery::{Consent, time};
 
 /// `ozone admin archive`.
 #[derive(Args, Debug)]
@@ -25,8 +25,9 @@ pub struct ArchiveArgs {
 enum ArchiveCommand {
     /// List the streams of the archive, and check that each has all its blocks
     Status(Target),
-    /// On an Ozone Manager's machine: download the archive, and check that the cluster has the blocks of all its keys
+    /// The same as `ozone admin recovery test`
     #[cfg(feature = "daemons")]
+    #[command(hide = true)]
     Test {
         /// Where to download it, which takes the size of om.db (default: beside om.db)
         #[arg(long, value_name = "DIR")]
@@ -35,39 +36,57 @@ enum ArchiveCommand {
         target: Target,
     },
     /// Free the blocks of deleted keys while the archive cannot be written; ends when it has caught up
-    Suspend(Target),
+    Suspend {
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        target: Target,
+    },
     /// Free all blocks of an archive that is no longer written
     Delete {
         /// The id of the OM service whose archive it is
         #[arg(id = "archived_service", value_name = "SERVICE")]
         service: String,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         target: Target,
     },
 }
 
+pub(super) fn send(
+    session: &Session,
+    target: &Target,
+    action: Action,
+    service: &str,
+) -> Result<Response, Failure> {
+    let (client, ..) = target.connect(session, None)?;
+    let request = Request { action: action.into(), service: service.to_owned() };
+    session.block_on(async { fsck::ask_archive(client.om(), &request).await.map_err(failure) })
+}
+
 pub(super) fn run(session: &Session, args: &ArchiveArgs) -> Result<(), Failure> {
-    let send = |target: &Target, action: Action, service: &str| {
-        let (client, ..) = target.connect(session, None)?;
-        let request = Request { action: action.into(), service: service.to_owned() };
-        session.block_on(async { fsck::ask_archive(client.om(), &request).await.map_err(failure) })
-    };
+    let send = |target, action, service| send(session, target, action, service);
     match &args.command {
         ArchiveCommand::Status(target) => {
             session.print(&status(&send(target, Action::Check, "")?).join("\n"))
         }
         #[cfg(feature = "daemons")]
         ArchiveCommand::Test { directory, target } => {
-            let service = send(target, Action::Flush, "")?.service;
-            rehearsal::run(session, service, directory.clone(), target)
+            rehearsal::run(session, directory.clone(), target)
         }
-        ArchiveCommand::Suspend(target) => {
+        ArchiveCommand::Suspend { consent, target } => {
+            consent.confirm(&[
+                "This gives up the last state of the archive, once the retention time has passed"
+                    .to_owned(),
+            ])?;
             send(target, Action::Suspend, "")?;
             session.print(
                 "Suspended on the leader. Until the archive has caught up, a rebuild would bring back keys without their data",
             )
         }
-        ArchiveCommand::Delete { service, target } => {
+        ArchiveCommand::Delete { service, consent, target } => {
+            consent.confirm(&[format!("This gives up all states in the archive of {service}")])?;
             let blocks = send(target, Action::Delete, service)?.deleted_blocks;
             session.print(&format!(
                 "Queued the {blocks} blocks of the archive of {service} for deletion"

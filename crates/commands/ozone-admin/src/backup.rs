@@ -1,6 +1,6 @@
 //! `ozone admin backup`: a verified copy of the metadata of a running cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use backup::{Daemon, Taken};
@@ -29,11 +29,11 @@ pub struct BackupArgs {
     /// A new or empty directory, or one with an earlier backup, which is then replaced
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Keep every block that the backup refers to for so long, such as 7d, so that a restore undoes deletions
+    /// Keep every block that the backup refers to for so long, such as 7d, also beyond ozonide.recovery.retention
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     protect: Option<Duration>,
-    /// Take no backup: verify the one in DIR, and check that the cluster has the blocks of all its keys
-    #[arg(long, conflicts_with = "protect")]
+    /// The same as `ozone admin recovery test DIR`
+    #[arg(long, conflicts_with = "protect", hide = true)]
     test: bool,
     /// Maximum download rate per second, which protects the latency of the leaders; 0 means no limit
     #[arg(long, value_name = "SIZE", default_value = "32MB", value_parser = bandwidth)]
@@ -56,7 +56,7 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
     if args.test {
-        return test(session, args);
+        return test(session, &args.directory, &args.target);
     }
     let (om, scm, conf) = args.target.connect(session, None)?;
     let (taken, protection) = session.block_on_transfer(Box::pin(take(&om, &scm, &conf, args)))?;
@@ -122,11 +122,11 @@ async fn take(
     Ok((taken, protections.into_iter().find(|it| Some(it.id) == protection)))
 }
 
-fn test(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
-    backup::open(&args.directory, Daemon::Scm)?;
-    let backup = backup::open(&args.directory, Daemon::OzoneManager)?;
+pub(super) fn test(session: &Session, directory: &Path, target: &Target) -> Result<(), Failure> {
+    backup::open(directory, Daemon::Scm)?;
+    let backup = backup::open(directory, Daemon::OzoneManager)?;
     session.print(&format!("{}; its files are intact", backup.description()))?;
-    let (client, scm, conf) = args.target.connect(session, None)?;
+    let (client, scm, conf) = target.connect(session, None)?;
     let bar = Bar::default();
     let report = session.block_on_transfer(async {
         let cluster_id = scm.get_scm_info().await.map_err(anyhow::Error::from)?.cluster_id;

@@ -66,9 +66,9 @@ pub enum AdminCommand {
     /// Back up the metadata of the Ozone Managers and SCMs to a directory
     #[cfg(feature = "daemons")]
     Backup(backup::BackupArgs),
-    /// Show, test and delete the archive of the namespace on the datanodes
+    /// Examine, suspend and delete the archive of the namespace on the datanodes
     Archive(archive::ArchiveArgs),
-    /// Show and release the hold after a restore; list and drop the protections of backups
+    /// Show and test what can be restored, hold all deletions, and give up old states
     Recovery(recovery::RecoveryArgs),
     /// Resume expiry after a jump of the clock
     Clock(clock::ClockArgs),

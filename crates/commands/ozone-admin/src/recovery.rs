@@ -1,17 +1,26 @@
-//! `ozone admin recovery`: the hold after a restore, and the protection of backups.
+//! `ozone admin recovery`: what can be restored, the hold on deletions, and the expiry of old states.
+
+mod consent;
+mod expire;
+mod hold;
+mod status;
 
 use std::time::Duration;
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
-use fsck::FsckError;
 use hdds_client::scm::ScmClient;
-use hdds_proto::recovery::{Command, METHOD, Request, Response, Unprotect};
-use indicatif::HumanBytes;
+use hdds_proto::recovery::{Command, METHOD, Request, Response};
+use om_proto::archive::{self, Action};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 
+pub(super) use consent::Consent;
+
 use super::fsck::{Target, failure};
+
+/// How long a command that needs only SCM waits for the Ozone Manager.
+const OM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `ozone admin recovery`.
 #[derive(Args, Debug)]
@@ -22,11 +31,33 @@ pub struct RecoveryArgs {
 
 #[derive(Subcommand, Debug)]
 enum RecoveryCommand {
-    /// Show holds, the newest backup, and protected backups
+    /// Show what can be restored, the holds and backups, and the space that deleted data takes
     Status(Target),
-    /// End the hold after a restore or recovery; queued deletions of blocks that keys refer to are cancelled first
-    Release(Target),
+    /// Check that the archive or a backup is intact, and that the cluster has the blocks of all its keys
+    #[cfg(feature = "daemons")]
+    Test {
+        /// A backup (default: the archive, which needs an Ozone Manager's machine and user)
+        #[arg(value_name = "DIR")]
+        backup: Option<std::path::PathBuf>,
+        /// Where to download the archive, which takes the size of om.db (default: beside om.db)
+        #[arg(long, value_name = "DIR", conflicts_with = "backup")]
+        directory: Option<std::path::PathBuf>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Stop freeing deleted data at once, until the release; the first step after a deletion by mistake
+    Hold(Target),
+    /// End the hold; queued deletions of blocks that keys refer to are cancelled first
+    Release {
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Give up the oldest states before their retention time ends, to free their space
+    Expire(expire::ExpireArgs),
     /// Drop the protection of a backup, so that the blocks which only it needs are deleted
+    #[command(hide = true)]
     Unprotect {
         /// As `ozone admin recovery status` lists it
         #[arg(value_name = "ID", required_unless_present = "all")]
@@ -35,23 +66,25 @@ enum RecoveryCommand {
         #[arg(long, conflicts_with = "id")]
         all: bool,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         target: Target,
     },
 }
 
 pub(super) fn run(session: &Session, args: &RecoveryArgs) -> Result<(), Failure> {
     match &args.command {
-        RecoveryCommand::Status(target) => {
-            let scm = target.scm.client(session)?;
-            session.print(&status(&session.block_on(require(&scm, None))?).join("\n"))
-        }
-        RecoveryCommand::Release(target) => release(session, target),
-        RecoveryCommand::Unprotect { id, target, .. } => {
-            let command = Command::Unprotect(Unprotect { protection: *id });
-            session.block_on(require(&target.scm.client(session)?, Some(command)))?;
-            session.print(&id.map_or("Dropped all protections".to_owned(), |id| {
-                format!("Dropped protection {id}")
-            }))
+        RecoveryCommand::Status(target) => status::run(session, target),
+        #[cfg(feature = "daemons")]
+        RecoveryCommand::Test { backup, directory, target } => match backup {
+            Some(backup) => super::backup::test(session, backup, target),
+            None => super::archive::rehearsal::run(session, directory.clone(), target),
+        },
+        RecoveryCommand::Hold(target) => hold::begin(session, target),
+        RecoveryCommand::Release { consent, target } => hold::release(session, consent, target),
+        RecoveryCommand::Expire(args) => expire::run(session, args),
+        RecoveryCommand::Unprotect { id, consent, target, .. } => {
+            expire::unprotect(session, *id, consent, target)
         }
     }
 }
@@ -72,20 +105,39 @@ pub(super) async fn require(
     send(scm, command).await?.ok_or_else(|| Failure::new(message))
 }
 
-fn release(session: &Session, target: &Target) -> Result<(), Failure> {
-    let (client, scm, _) = target.connect(session, None)?;
-    let released = session.block_on_transfer(async {
-        fsck::release(&client, &scm).await.map_err(|error| match error {
-            FsckError::Scm(error) => super::scm::failed(error),
-            error => failure(error),
-        })
-    })?;
-    let hold = if released.was_on_hold { "Released the hold" } else { "There was no hold" };
-    session.print(&match released.kept_blocks {
-        Some(blocks) => format!("{hold}; cancelled the deletion of {blocks} blocks that keys refer to"),
-        None => format!(
-            "{hold} on the leading Ozone Manager. This SCM cannot cancel queued deletions; repeat this command after a failover"
-        ),
+/// Sends one request, with a client of its own, because connections end with their runtime.
+fn ask_scm(
+    session: &Session,
+    target: &Target,
+    command: Option<Command>,
+) -> Result<Response, Failure> {
+    session.block_on(require(&target.scm.client(session)?, command))
+}
+
+/// Sends a command that an SCM of an earlier release would ignore.
+fn ask_current_scm(
+    session: &Session,
+    target: &Target,
+    command: Command,
+) -> Result<Response, Failure> {
+    let response = Some(ask_scm(session, target, Some(command))?).filter(|it| it.kept.is_some());
+    response.ok_or_else(|| Failure::new("the leading SCM runs an earlier release, which lacks this command. Nothing was changed"))
+}
+
+/// Asks the leading Ozone Manager for the recovery points. It first learns of any change at SCM.
+fn points(
+    session: &Session,
+    target: &Target,
+    timeout: Duration,
+) -> Result<archive::Response, Failure> {
+    let (client, ..) = target.connect(session, None)?;
+    let request = archive::Request { action: Action::ListPoints.into(), ..Default::default() };
+    session.block_on(async {
+        let response =
+            tokio::time::timeout(timeout, fsck::ask_archive(client.om(), &request)).await;
+        response
+            .map_err(|_| Failure::new("timed out waiting for the leading Ozone Manager"))?
+            .map_err(failure)
     })
 }
 
@@ -93,43 +145,4 @@ fn release(session: &Session, target: &Target) -> Result<(), Failure> {
 pub(super) fn time(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(DateTime::from_timestamp_millis);
     time.map_or_else(|| "never".to_owned(), |time| time.format("%Y-%m-%d %H:%M:%S UTC").to_string())
-}
-
-fn status(response: &Response) -> Vec<String> {
-    let (state, mut lines) = (&response.state, Vec::new());
-    for (cause, since_ms) in cluster_status::hold_causes(state) {
-        lines.push(format!("Hold since {}: {cause}", time(since_ms)));
-    }
-    lines.push(match state.holds.is_empty() {
-        true => "No hold".to_owned(),
-        false => "  Nothing is deleted until `ozone admin recovery release`".to_owned(),
-    });
-    let backups = state.services.iter().filter_map(|it| Some((&it.id, it.newest_backup.as_ref()?)));
-    let backups = backups.filter(|(_, backup)| backup.taken_ms > 0).map(|(service, backup)| {
-        let age = Duration::from_millis(response.now_ms.saturating_sub(backup.taken_ms));
-        let (taken, age) = (time(backup.taken_ms), indicatif::HumanDuration(age));
-        format!("Newest backup of {service}: {taken} ({age} ago) in {}", backup.directory)
-    });
-    let backups: Vec<_> = backups.collect();
-    lines.extend(backups.is_empty().then(|| "No backup".to_owned()));
-    lines.extend(backups);
-    for service in state.services.iter().filter(|service| service.window_ms > 0) {
-        let window = indicatif::HumanDuration(Duration::from_millis(service.window_ms));
-        lines.push(format!(
-            "Deleted blocks are kept for {window}, the window of the archive of {}",
-            service.id
-        ));
-    }
-    for it in state.protections.iter().filter(|it| !it.is_window) {
-        let (since, until) = (time(it.since_ms), time(it.until_ms));
-        lines.push(format!(
-            "Protection {}: backup of {since} in {}, until {until}",
-            it.id, it.directory
-        ));
-    }
-    if !state.protections.is_empty() {
-        let (blocks, bytes) = (response.protected_blocks, HumanBytes(response.protected_bytes));
-        lines.push(format!("Protections keep {blocks} deleted blocks, {bytes} on all replicas"));
-    }
-    lines
 }

@@ -15,6 +15,7 @@ pub mod s3_secret;
 pub mod service;
 mod session;
 pub mod signals;
+pub mod time;
 
 pub use failure::Failure;
 pub use global::GlobalArgs;

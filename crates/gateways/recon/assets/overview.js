@@ -3,7 +3,7 @@
 import { chart } from "./chart.js";
 import { condition, racks } from "./datanodes.js";
 import { html } from "./dom.js";
-import { bytes, counted, date, duration, number } from "./format.js";
+import { bytes, counted, duration, number } from "./format.js";
 import { get } from "./server.js";
 import { badge, card, datanodesOf, empty, here, meter, otherBytes, prose, state, switcher, table, tile, toneOf } from "./widgets.js";
 
@@ -115,7 +115,7 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
 }
 
 /** @type {(cluster: Cluster) => Content} */
-function tiles({ storage, keys: count, forecast, archive }) {
+function tiles({ storage, keys: count, forecast, archive, recoveryPoints }) {
   const keys =
     count === null
       ? tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.")
@@ -143,20 +143,20 @@ function tiles({ storage, keys: count, forecast, archive }) {
     ),
     keys,
     backup(storage.recovery),
-    archive && archiveTile(archive),
+    archiveTile(archive, recoveryPoints),
   ];
 }
 
-/** @param {NonNullable<Cluster["archive"]>} archive */
-function archiveTile(archive) {
-  const oldest = archive.oldestRestorableSeconds;
+/** @type {(archive: Cluster["archive"], recoveryPoints: string) => Content} */
+function archiveTile(archive, recoveryPoints) {
+  const offer = recoveryPoints.charAt(0).toUpperCase() + recoveryPoints.slice(1);
+  if (!archive) return tile("Archive", "None", offer);
   const lag = archive.lagSeconds < 2 ? "Up to date" : `${duration(archive.lagSeconds)} behind`;
   return tile(
     "Archive",
     archive.restorable ? lag : "Incomplete",
     `${bytes(archive.bytes)} of the namespace on the datanodes`,
-    archive.windowSeconds > 0 && `Restores up to ${duration(archive.windowSeconds)} back`,
-    oldest !== null && `Oldest state: ${date(oldest * 1000)}`,
+    offer,
     archive.suspended && badge("warning", "Suspended"),
   );
 }

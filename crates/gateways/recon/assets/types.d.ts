@@ -42,12 +42,11 @@ interface Cluster {
   status: "OK" | "WARNING" | "CRITICAL";
   problems: Problem[];
   notDiagnosed: number;
+  recoveryPoints: string;
   archive: {
     restorable: boolean;
     suspended: boolean;
     lagSeconds: number;
-    windowSeconds: number;
-    oldestRestorableSeconds: number | null;
     bytes: number;
   } | null;
   ozoneManagers: Member[];

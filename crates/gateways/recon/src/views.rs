@@ -48,6 +48,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
         "archive": report.archive,
+        "recoveryPoints": report.recovery_points,
         "gateways": report.gateways,
         "keys": snapshot.om_metrics.as_ref().map(|it| it.keys),
         "forecast": cluster.growth.lock().forecast(),

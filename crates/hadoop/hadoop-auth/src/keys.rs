@@ -213,6 +213,13 @@ impl Keys {
         Some(key?.of(name).line(name))
     }
 
+    /// Derives a secret for `purpose` from each cluster key. Returns them with the keys' ids, the newest first.
+    pub fn derive(&self, purpose: &str) -> Vec<(String, [u8; KEY_BYTES])> {
+        // A user name has no slash, so no user has such a key.
+        let derived = self.cluster.iter().map(|key| key.of(&format!("/{purpose}")));
+        derived.filter_map(|key| Some((key.id, key.bytes.try_into().ok()?))).collect()
+    }
+
     /// Returns the user name if the file holds exactly one user key and no cluster key.
     pub fn only_name(&self) -> Option<&str> {
         let name = self.names.keys().next()?;

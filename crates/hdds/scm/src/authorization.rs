@@ -92,11 +92,12 @@ pub fn recovery(command: Option<&hdds_proto::recovery::Command>) -> Callers {
     use hdds_proto::recovery::Command::*;
     match command {
         None => Callers::ReadOnlyAdministrators,
-        Some(Announce(_) | Describe(_) | Retain(_)) => {
+        Some(Announce(_) | Describe(_) | Retain(_) | Hold(_)) => {
             Callers::AdministratorsOr(&[Daemon::OzoneManager])
         }
         Some(
-            Activate(_) | Cancel(_) | Release(_) | BeginBackup(_) | EndBackup(_) | Unprotect(_),
+            Activate(_) | Cancel(_) | Release(_) | BeginBackup(_) | EndBackup(_) | Unprotect(_)
+            | Expire(_) | Preview(_) | Keep(_),
         ) => Callers::Administrators,
     }
 }

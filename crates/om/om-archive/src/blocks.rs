@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hdds_client::BlockLocation;
+use hdds_proto::recovery::Kept;
 
 use crate::format::{BlockRef, Extent};
 
@@ -16,6 +17,9 @@ pub trait Blocks: Send + Sync {
 
     /// Lists the blocks, including those whose deletion is pending.
     async fn list(&self) -> anyhow::Result<Listing>;
+
+    /// Lists the blocks of another service.
+    async fn list_of(&self, service: &str) -> anyhow::Result<Listing>;
 
     /// Reads the first `bytes` of a block.
     async fn read(&self, block: &Stored, bytes: u64) -> anyhow::Result<Bytes>;
@@ -51,14 +55,18 @@ pub struct Listing {
     pub blocks: BTreeMap<BlockRef, Stored>,
     /// Containers that may have more, each with the reason why it was not listed.
     pub unlisted: Vec<String>,
-    /// When an administrator last freed what the window kept.
+    /// An administrator has given up the states before this time.
     pub window_dropped_ms: u64,
+    /// The times whose deleted blocks SCM keeps; `None` from an earlier release.
+    pub kept: Option<Kept>,
     /// The other services that have an archive in the cluster.
     pub other_services: BTreeSet<String>,
     /// The UUIDs of the datanodes that are in use and respond.
     pub datanodes: BTreeSet<String>,
     /// Those of the decommissioned ones.
     pub decommissioned: BTreeSet<String>,
+    /// For a restore: those that are being decommissioned.
+    pub decommissioning: BTreeSet<String>,
 }
 
 /// An error of [`Blocks::list`].

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, ensure};
 
 use crate::blocks::{Listing, Stored};
-use crate::format::{Base, BlockRef, Extent, Label, LogLabel, Point};
-use crate::seal::Keys;
+use crate::format::{Base, BlockRef, Extent, FormerService, Label, LogLabel, Point};
+use crate::seal::{Keys, MasterKey};
 
 pub struct Block {
     pub label: Label,
@@ -15,6 +15,8 @@ pub struct Block {
     pub defect: Option<String>,
     /// Whether new blocks get the same key.
     pub has_current_key: bool,
+    /// Its key, if that is derived from a cluster key.
+    pub derived_key: Option<MasterKey>,
 }
 
 impl Block {
@@ -33,6 +35,8 @@ pub struct Catalog {
     /// The epoch and the state up to which a holder of a key confirms that the archive had none. Anybody can forge an
     /// unencrypted block, so a reader that has a key uses none without this.
     pub unencrypted_until: Option<(u64, Point)>,
+    /// Whether it may have blocks of the [former service](Self::former_service).
+    pub has_former_blocks: bool,
 }
 
 /// A log block, as far as it belongs to a chain.
@@ -53,27 +57,77 @@ pub struct Chain<'a> {
 
 impl Catalog {
     pub fn new(mut listing: Listing, service: &str, keys: &Keys) -> Self {
+        let stored = std::mem::take(&mut listing.blocks);
+        // One label may have the key of another.
+        loop {
+            let known = keys.inherited_count();
+            let catalog = Self::open(&stored, listing, service, keys);
+            if keys.inherited_count() == known {
+                return catalog;
+            }
+            listing = catalog.listing;
+        }
+    }
+
+    fn open(
+        stored: &BTreeMap<BlockRef, Stored>,
+        listing: Listing,
+        service: &str,
+        keys: &Keys,
+    ) -> Self {
         let (mut blocks, mut unknown) = (BTreeMap::new(), Vec::new());
-        for (id, stored) in std::mem::take(&mut listing.blocks) {
+        for (&id, stored) in stored {
             let Some((label, unsealed)) = keys.open(&stored.label) else {
                 unknown.push(id);
                 continue;
             };
             let is_misplaced = label.block != id || label.writer.service != service;
             let has_current_key = unsealed.as_ref().is_ok_and(|it| it.has_current_key);
+            let derived_key = unsealed.as_ref().ok().and_then(|it| it.derived_key);
             let defect = unsealed.err().map(|error| error.to_string());
             let defect = defect
                 .or(is_misplaced
                     .then(|| "it is forged: its label is that of another block".to_owned()));
             let label = Label { block: id, ..label };
-            blocks.insert(id, Block { label, stored, defect, has_current_key });
+            blocks.insert(
+                id,
+                Block { label, stored: stored.clone(), defect, has_current_key, derived_key },
+            );
         }
         let has_keys = keys.current().is_some();
-        let mut catalog = Self { blocks, unknown, listing, has_keys, unencrypted_until: None };
+        let mut catalog = Self {
+            blocks,
+            unknown,
+            listing,
+            has_keys,
+            unencrypted_until: None,
+            has_former_blocks: false,
+        };
         catalog.unencrypted_until = (catalog.links())
             .filter_map(|it| Some((it.label.writer.epoch, it.log.unencrypted_until?)))
             .max_by_key(|(epoch, until)| (*epoch, until.index, until.time_ms));
         catalog
+    }
+
+    /// The id that the service had before, if a label names one.
+    pub fn former_service(&self) -> Option<&FormerService> {
+        self.links().filter_map(|it| it.log.former_service.as_ref()).max_by_key(|it| it.until_ms)
+    }
+
+    /// Adds the blocks that `service` has written under its former id, as those of former members.
+    pub fn take_over(&mut self, service: &str, former: &FormerService, of_former: Self) {
+        self.has_former_blocks = !of_former.listing.unlisted.is_empty();
+        self.listing.unlisted.extend(of_former.listing.unlisted);
+        self.unencrypted_until = self.unencrypted_until.or(of_former.unencrypted_until);
+        for (id, mut block) in of_former.blocks {
+            if block.label.time_ms <= former.until_ms {
+                let writer = &mut block.label.writer;
+                (writer.service, writer.node) =
+                    (service.to_owned(), format!("{}/{}", former.id, writer.node));
+                self.blocks.insert(id, block);
+                self.has_former_blocks = true;
+            }
+        }
     }
 
     /// Whether a block has no key, although the reader has one.

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use prost::Message;
 
 pub use crate::schemas::archive::{
-    Base, BlockRef, Entry, Extent, File, Frame, Identity, Label, LogLabel, Manifest, Notes, Point,
+    Base, BlockRef, Entry, Extent, File, FormerService, Frame, Identity, Label, LogLabel, Manifest,
+    Notes, Point,
 };
 
 /// Blocks of another format are neither read nor freed.

@@ -13,7 +13,8 @@
 //! * A change is in the chain of one member within 2 s; the others may collect theirs for longer.
 //! * No write to `om.db` waits for a datanode. Only the freeing of blocks waits: [`Archiver::await_archived`].
 //! * A member frees blocks of the archive only after it has found its own chain complete. What it cannot read stays until
-//!   that chain alone covers the window.
+//!   that chain alone covers the window, and the history that a restore has replaced stays for a week.
+//! * [`RecoveryPoints`] alone tells what can be restored, and `write/garbage.rs` alone frees a part of it.
 //!
 //! Start reading at `format.rs`, then [`Archiver`] and [`Reader`].
 
@@ -21,6 +22,8 @@ mod blocks;
 mod catalog;
 mod format;
 mod hdds;
+mod kept;
+mod manifests;
 mod read;
 mod recovery_points;
 pub mod rows;
@@ -33,10 +36,11 @@ mod schemas {
     include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
 }
 
-pub use blocks::{Blocks, Listing, NewBlock, Stored};
+pub use blocks::{Blocks, Listing, NewBlock, Stored, Unsupported};
 pub use format::{BlockRef, Extent, Notes, Point};
 pub use hdds::{Hdds, HddsSettings, Tokens};
 pub use read::{Fetched, Progress, Reader, StreamSummary, Target, Wanted};
+pub use recovery_points::{History, RecoveryPoints};
 pub use seal::Keys;
 pub use write::{
     Archiver, Checkpoint, Identity, Member, Opened, Policy, Recorder, Role, Schema, Status,

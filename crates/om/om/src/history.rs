@@ -20,6 +20,7 @@ use ozone_http::diagnosis::{Finding, Kind};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::Origin;
 use crate::current::CurrentTables;
 use crate::raft_handle::RaftHandle;
 use crate::service::Stopped;
@@ -46,8 +47,9 @@ pub(crate) struct Announced {
     pub backup_index: Option<u64>,
     /// For how long SCM keeps deleted blocks for this service's archive.
     window_ms: u64,
-    /// When an administrator last freed what the window kept.
+    /// An administrator has given up the states before this time.
     window_dropped_ms: u64,
+    origin: Origin,
     /// Containers whose replication config SCM needs.
     pub undescribed: Vec<u64>,
     /// When SCM was last found to lack the recovery method.
@@ -119,12 +121,22 @@ impl History {
         self.announced.lock().as_ref().is_some_and(|it| !it.is_on_hold)
     }
 
-    /// When an administrator last freed what the archive's window kept, by SCM's last response.
+    /// The beginning of the epoch that was last announced. Does no I/O.
+    pub fn origin(&self) -> Origin {
+        self.announced.lock().as_ref().map(|it| it.origin.clone()).unwrap_or_default()
+    }
+
+    /// The service's retention time, by SCM's last response.
+    pub fn retention_ms(&self) -> u64 {
+        self.announced.lock().as_ref().map_or(0, |it| it.window_ms)
+    }
+
+    /// The time before which an administrator has given up all states, by SCM's last response.
     pub fn window_dropped_ms(&self) -> u64 {
         self.announced.lock().as_ref().map_or(0, |it| it.window_dropped_ms)
     }
 
-    /// Tells SCM the window of the archive, if its last response had another. A trial restore, which is on hold, must not shorten it.
+    /// Tells SCM the retention time, if its last response had another. A trial restore, which is on hold, must not shorten it.
     pub async fn state_window(&self) -> Result<(), Stopped> {
         let window_ms = self.settings.archive.window_ms();
         let is_stale =
@@ -167,8 +179,9 @@ impl History {
     /// Announces this OM's epoch to SCM, and records whether it is current, on hold or superseded.
     pub async fn announce(&self) -> Result<Announced, Stopped> {
         let epoch = self.epoch()?;
+        let origin = Origin::read(&**self.tables.get().store())?;
         let mut announced =
-            Announced { epoch: epoch.number, is_on_hold: true, ..Default::default() };
+            Announced { epoch: epoch.number, origin, is_on_hold: true, ..Default::default() };
         if self.is_read_only {
             return Ok(announced);
         }
@@ -205,9 +218,9 @@ impl History {
         }
         let before = self.announced.lock().replace(announced.clone());
         match (before.is_some_and(|it| it.is_on_hold), announced.is_on_hold) {
-            (false, true) => tracing::warn!(
-                "deletions are on hold after a restore or recovery, until `ozone admin recovery release`"
-            ),
+            (false, true) => {
+                tracing::warn!("deletions are on hold until `ozone admin recovery release`")
+            }
             (true, false) => tracing::info!("the hold on deletions was released"),
             _ => {}
         }

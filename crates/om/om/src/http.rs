@@ -91,12 +91,13 @@ fn diagnosis(service: &Service) -> Router {
         let tls = access.secured.as_ref().and_then(|secured| secured.security.tls());
         let invalid = tls.and_then(|tls| certificate::why_invalid(&tls.own_chain(), now_ms()));
         findings.extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
-        let (cluster_id, archive) = (Some(cluster_id.clone()), archive.state());
+        let (cluster_id, no_archive) = (Some(cluster_id.clone()), archive.absence());
+        let archive = archive.state();
         let (readiness, raft, checks) = (readiness(), raft.clone(), checks.clone());
         async move {
             let mut seen = Observation::new(&readiness.await, checks);
             seen.findings.extend(findings);
-            (seen.cluster_id, seen.archive) = (cluster_id, archive);
+            (seen.cluster_id, seen.archive, seen.no_archive) = (cluster_id, archive, no_archive);
             for follower in raft.silent_followers().await {
                 seen.unreachable(follower.id, follower.silence);
             }
@@ -116,7 +117,6 @@ fn readiness(service: &Service) -> Probe {
         let log = raft.server.check_log_space();
         let database = database.and(log.map_err(|_| "the disk of its Raft log is full".to_owned()));
         let state = raft.suspension.check().and(database).and_then(|()| info.readiness(&node));
-        let state = state.and_then(|it| raft.levels.check_members().map(|()| it));
         let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
         Readiness::from(state)
             .of_member(info.applied, info.without_leader)

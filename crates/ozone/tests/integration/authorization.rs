@@ -123,6 +123,10 @@ fn calls() -> Vec<RpcCase> {
         ("BeginBackup", recovery::Command::BeginBackup(Default::default())),
         ("EndBackup", recovery::Command::EndBackup(Default::default())),
         ("Retain", recovery::Command::Retain(Default::default())),
+        ("Hold", recovery::Command::Hold(Default::default())),
+        ("Keep", recovery::Command::Keep(Default::default())),
+        ("Preview", recovery::Command::Preview(Default::default())),
+        ("Expire", recovery::Command::Expire(Default::default())),
         ("Unprotect", recovery::Command::Unprotect(Default::default())),
     ] {
         let request = recovery::Request::from(command).encode_to_vec();

@@ -57,14 +57,21 @@ pub(super) fn of_rivals(members: &Members, storage: &Storage) -> Vec<Problem> {
 
 pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {
     let holds = storage.recovery.iter().flat_map(|recovery| &recovery.holds);
-    let holds = holds.map(|(cause, seconds)| hold(cause).lasting(Some(*seconds)));
+    let has_lost_history = storage.recovery.as_ref().is_some_and(|it| it.has_lost_history);
+    let holds = holds.map(|(cause, seconds)| {
+        let mut found = hold(cause).lasting(Some(*seconds));
+        if has_lost_history {
+            found.cluster_action += ". SCM may have forgotten protections, so backups and states before the retention time may lose data after the release";
+        }
+        found
+    });
     let unknown = scm.of(Kind::UnknownContainers).map(|it| {
         problem(
             Severity::Critical,
             "containers",
             &format!("datanodes have {} that SCM does not know; keys in them are unreadable", it.error),
             "the Ozone Manager scans its keys, and SCM adopts the containers that they refer to",
-            "wait for the scan. Under a Java Ozone Manager: stop SCM, and `ozone repair recover --scm`",
+            "wait for the scan. Under a Java Ozone Manager: stop SCM, and `ozone repair restore --scm --state 1`",
         )
         .lasting(Some(it.for_seconds))
     });

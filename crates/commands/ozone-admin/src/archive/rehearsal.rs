@@ -1,10 +1,11 @@
-//! `ozone admin archive test`: does all of a restore but the last step, and checks the keys of the result.
+//! `ozone admin recovery test`: does all of a restore but the last step, and checks the keys of the result.
 
 use std::path::PathBuf;
 
 use fsck::FsckError;
 use hdds_proto::recovery::{BeginBackup, Command, EndBackup};
 use om::recovery::{ArchiveQuery, Archived, Progress};
+use om_proto::archive::Action;
 use om_proto::fsck::Referrer;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
@@ -15,12 +16,12 @@ use crate::recovery;
 /// Keys that are deleted during the test keep their blocks until it ends, or for so long if it is killed.
 const PROTECTION_MS: u64 = 6 * 3_600_000;
 
-pub(super) fn run(
+pub(crate) fn run(
     session: &Session,
-    service: String,
     directory: Option<PathBuf>,
     target: &Target,
 ) -> Result<(), Failure> {
+    let service = super::send(session, target, Action::Flush, "")?.service;
     let (client, scm, conf) = target.connect(session, None)?;
     let (bar, mut query) = (Bar::default(), ArchiveQuery::default());
     // Under the service's own id, the test would count as its newest backup.

@@ -65,6 +65,8 @@ pub struct Deletion {
     totals: Option<DeletedBlocksTransactionSummary>,
     /// The deletions that wait for open containers to close.
     pub(super) reclaim: Reclaim,
+    /// When this leader last had a datanode delete a block of a key.
+    pub(crate) freed: Millis,
     stats: DeletionStats,
 }
 
@@ -101,7 +103,9 @@ impl Deletion {
     }
 
     pub(crate) fn reset(&mut self) {
-        *self = Self { stats: std::mem::take(&mut self.stats), ..Self::default() };
+        self.reclaim.restart();
+        let Self { stats, reclaim, .. } = std::mem::take(self);
+        *self = Self { stats, reclaim, ..Self::default() };
     }
 
     fn is_acknowledged_by(&self, id: i64, nodes: &[DatanodeId]) -> bool {
@@ -281,6 +285,9 @@ impl Core {
                 *blocks += transaction.local_id.len();
                 budget = budget.saturating_sub(transaction.local_id.len());
                 list.push(transaction.clone());
+                if !container.is_archive() {
+                    self.deletion.freed = now;
+                }
             }
         }
         // If a limit ended this round, the next one continues here; otherwise it starts from the

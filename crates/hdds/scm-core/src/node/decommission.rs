@@ -261,10 +261,21 @@ impl Core {
             }
         };
         let others = self.nodes.len() - serving;
+        let needs_them = |it: &&Container| {
+            it.state != ContainerState::Deleted && least(it.replication) > serving - going
+        };
+        let mut containers =
+            self.ledger.containers_from(ContainerId(0)).filter(needs_them).peekable();
+        let cause = match containers.peek().is_some() && containers.all(Container::is_archive) {
+            true => {
+                "Only the archive of the namespace needs them; see docs/recover/archive.md#turn-it-off. "
+            }
+            false => "",
+        };
         Some(format!(
             "Insufficient nodes. Tried to {verb} {} nodes out of {serving} IN-SERVICE HEALTHY and {others} not \
              IN-SERVICE or not HEALTHY nodes. Cannot {cannot} as a minimum of {needed} IN-SERVICE HEALTHY nodes are \
-             required to maintain replication after {after}. ",
+             required to maintain replication after {after}. {cause}",
             nodes.len()
         ))
     }

@@ -92,6 +92,7 @@ impl Ledger {
     pub fn skip_lost_history(&mut self, now: Millis, batch: &mut Batch) -> Result<(), Rejection> {
         let mut calls =
             self.lost_history_calls(self.last_container().map_or(1, |id| id.0 + 1), now);
+        calls.extend(self.doubt_kept(now));
         let open =
             self.containers_from(ContainerId(0)).filter(|it| it.state == ContainerState::Open);
         calls.extend(open.map(|it| ReplicatedCall::UpdateContainerState {
@@ -116,7 +117,7 @@ impl Ledger {
             value: value.into(),
         };
         let mut calls = vec![
-            save(OWN_HOLD, Hold { epoch: None, since_ms }.encode_to_vec()),
+            save(OWN_HOLD, Hold { since_ms, ..Hold::default() }.encode_to_vec()),
             save(LOST_CONTAINERS, format!("{first} {ANY_LAST} {UNKNOWN_OWNER}").into()),
         ];
         for (name, rate) in IDS_PER_SECOND_MAX {
@@ -153,7 +154,7 @@ impl Ledger {
             && container.was_reported()
             && !container.suppressed
             && !matches!(container.state, ContainerState::Deleting | ContainerState::Deleted)
-            && self.setting(OWN_HOLD).is_some()
+            && self.own_hold().is_some_and(|hold| hold.is_for_lost_history())
     }
 
     /// The adopted containers that still exist.

@@ -30,8 +30,9 @@ impl Core {
             is_alive: node.is_alive(),
             is_decommissioned: node.operational == OperationalState::Decommissioned,
         });
-        let window_dropped_ms = self.ledger.recovery(now).window_dropped_ms;
-        Response { containers, next, window_dropped_ms, datanodes: datanodes.collect() }
+        let state = self.ledger.recovery(now);
+        let (window_dropped_ms, kept) = (state.window_dropped_ms, Some(self.kept(&state, now)));
+        Response { containers, next, window_dropped_ms, kept, datanodes: datanodes.collect() }
     }
 
     fn possible_archive(&self, container: &Container) -> Option<archive::Container> {

@@ -120,7 +120,8 @@ impl Core {
         // An epoch that is forgotten counts as new again, which only causes a hold.
         known.drain(..known.len().saturating_sub(RECORDS_MAX));
         known.push(epoch.number);
-        state.holds.push(Hold { epoch: Some(epoch.clone()), since_ms: self.ledger.wall(now) });
+        let hold = Hold { epoch: Some(epoch.clone()), ..self.new_hold(state, now) };
+        state.holds.push(hold);
         if epoch.cause() == Cause::Recover && !is_former {
             make_current(state, epoch)?;
         }

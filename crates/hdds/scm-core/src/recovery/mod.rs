@@ -3,7 +3,9 @@
 //! | file | job |
 //! |---|---|
 //! | `epochs` | which history of an OM service may delete blocks, and the hold after a new one has begun |
-//! | `protection` | the blocks that backups and the windows of archives need |
+//! | `protection` | the blocks that backups and the retention time need |
+//! | `kept` | which past times still have their blocks |
+//! | `expiry` | the one place where an administrator gives such times up |
 //! | `archives` | where the archives of OM services are |
 //! | `adoption` | containers that SCM's own tables lack |
 //! | `services` | whether other OM services may own those containers |
@@ -14,6 +16,8 @@
 mod adoption;
 mod archives;
 mod epochs;
+mod expiry;
+mod kept;
 mod protection;
 mod services;
 #[cfg(test)]
@@ -31,7 +35,8 @@ use crate::{Core, Ledger, Millis, ReplicatedCall, ScmError};
 /// The service configuration key under which the recovery [`State`] is stored.
 const STATE: &str = "OzonideRecovery";
 /// The service configuration key of SCM's own [`Hold`] on block deletions. It is stored apart from
-/// the state, because the serialized recovery commands are not its only writers.
+/// the state, because the serialized recovery commands are not its only writers. Earlier
+/// releases observe and end a requested hold, because it is stored there too.
 const OWN_HOLD: &str = "OzonideLostHistory";
 /// The maximum number of OM services, and of backup protections, in the recovery state.
 const RECORDS_MAX: usize = 1_000;
@@ -71,11 +76,21 @@ impl Ledger {
         let stored = self.setting(STATE).map_or(&[][..], |bytes| bytes);
         let on_hold = |_| State { holds: vec![Hold::default()], ..State::default() };
         let mut state = State::decode(stored).unwrap_or_else(on_hold);
-        let own = self.setting(OWN_HOLD);
-        state.holds.extend(own.map(|bytes| Hold::decode(&**bytes).unwrap_or_default()));
+        state.holds.extend(self.own_hold());
         state.protections.retain(|protection| self.earliest_wall(now) < protection.until_ms);
         state
     }
+
+    fn own_hold(&self) -> Option<Hold> {
+        self.setting(OWN_HOLD).map(|bytes| Hold::decode(&**bytes).unwrap_or_default())
+    }
+}
+
+/// The call that stores a state, without SCM's own hold.
+fn save(mut state: State) -> ReplicatedCall {
+    state.holds.retain(|hold| hold.epoch.is_some());
+    let value = state.encode_to_vec().into();
+    ReplicatedCall::SaveConfiguration { service: STATE.to_owned(), value }
 }
 
 impl Core {
@@ -103,22 +118,20 @@ impl Core {
             }
             Command::EndBackup(end) => self.end_backup(&mut state, end)?,
             Command::Retain(retain) => self.retain(&mut state, retain, now)?,
-            Command::Unprotect(drop) => {
-                protection::unprotect(&mut state, drop.protection)?;
-                if before
-                    .protections
-                    .iter()
-                    .any(|it| it.is_window && !state.protections.contains(it))
-                {
-                    state.window_dropped_ms = self.ledger.wall(now);
-                }
+            Command::Hold(_) if self.ledger.own_hold().is_some() => {}
+            Command::Hold(_) => {
+                let hold = Hold { is_requested: true, ..self.new_hold(&state, now) };
+                let (service, value) = (OWN_HOLD.to_owned(), hold.encode_to_vec().into());
+                plan.calls.push(ReplicatedCall::SaveConfiguration { service, value });
             }
+            Command::Keep(keep) => self.keep_held(&mut state, *keep, now)?,
+            Command::Expire(it) => expiry::expire(&mut state, *it, self.ledger.wall(now))?,
+            Command::Preview(it) => expiry::expire(&mut state.clone(), *it, self.ledger.wall(now))?,
+            Command::Unprotect(it) => expiry::unprotect(&mut state, *it, self.ledger.wall(now))?,
         }
         if state != before {
             let keeps_own_hold = state.holds.iter().any(|hold| hold.epoch.is_none());
-            state.holds.retain(|hold| hold.epoch.is_some());
-            let value = state.encode_to_vec().into();
-            plan.calls.push(ReplicatedCall::SaveConfiguration { service: STATE.to_owned(), value });
+            plan.calls.push(save(state));
             if !keeps_own_hold && self.ledger.setting(OWN_HOLD).is_some() {
                 plan.calls
                     .push(ReplicatedCall::DeleteConfiguration { service: OWN_HOLD.to_owned() });
@@ -129,8 +142,13 @@ impl Core {
 
     /// The response to a request, once its plan is applied.
     pub fn recovery_response(&self, command: Option<&Command>, now: Millis) -> Response {
-        let (state, now_ms) = (self.ledger.recovery(now), self.ledger.wall(now));
-        let mut response = Response { state, now_ms, ..Response::default() };
+        let (mut state, now_ms) = (self.ledger.recovery(now), self.ledger.wall(now));
+        if let Some(Command::Preview(expire)) = command {
+            // Its plan has reported any error.
+            drop(expiry::expire(&mut state, *expire, now_ms));
+        }
+        let kept = Some(self.kept(&state, now));
+        let mut response = Response { state, now_ms, kept, ..Response::default() };
         match command {
             Some(Command::Announce(epoch)) => {
                 response.set_standing(epochs::standing(&response.state, epoch));
@@ -139,11 +157,11 @@ impl Core {
             Some(Command::Activate(_)) => {
                 response.undescribed_containers = self.undescribed_containers(None);
             }
-            Some(_) => {}
-            None => {
+            None | Some(Command::Preview(_)) => {
                 (response.protected_blocks, response.protected_bytes) =
                     self.protected_space(&response.state);
             }
+            Some(_) => {}
         }
         response
     }

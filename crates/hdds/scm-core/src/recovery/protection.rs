@@ -2,12 +2,16 @@
 //!
 //! A protection needs no list of blocks. It is added before the checkpoint of `om.db`, so every block of the backup is either
 //! live then or deleted by a later transaction; and it ends at the last local id that was allocated when the backup was complete.
-//! The window of an archive is a series of protections without such an end, which deletions renew.
+//! The *window*, the last retention time, has a series of protections without such an end, which deletions renew. A shorter
+//! retention time and an abandoned history leave protections with an end, each for a span of times.
 
 use hdds_proto::hdds::DeletedBlocksTransaction;
-use hdds_proto::recovery::{Backup, BeginBackup, Command, EndBackup, Protection, Retain, State};
+use hdds_proto::recovery::{
+    Backup, BeginBackup, Command, EndBackup, Hold, Keep, Protection, Retain, State,
+};
 use hdds_types::ContainerId;
 
+use super::kept::{held_since, retained_since};
 use super::{RECORDS_MAX, rejected, service_mut};
 use crate::ledger::{Container, sequence};
 use crate::{Core, Millis, ScmError};
@@ -18,7 +22,7 @@ const WINDOW_STEP_MIN_MS: u64 = 2_000;
 /// The cluster times of two leaders differ by less.
 const SKEW_MS_MAX: u64 = 60_000;
 
-fn longest_window(state: &State) -> u64 {
+pub(super) fn longest_window(state: &State) -> u64 {
     state.services.iter().map(|service| service.window_ms).max().unwrap_or(0)
 }
 
@@ -27,20 +31,13 @@ fn protection_ms(window_ms: u64) -> u64 {
     window_ms.saturating_add((window_ms / PROTECTIONS_PER_WINDOW).max(WINDOW_STEP_MIN_MS))
 }
 
-pub(super) fn unprotect(state: &mut State, id: Option<u64>) -> Result<(), ScmError> {
-    let Some(id) = id else {
-        state.protections.clear();
-        state
-            .services
-            .iter_mut()
-            .for_each(|service| (service.newest_backup, service.window_ms) = (None, 0));
+fn check_count(state: &State) -> Result<(), ScmError> {
+    if state.protections.len() < RECORDS_MAX {
         return Ok(());
-    };
-    if id == 0 || id > state.last_protection {
-        return Err(rejected(format!("there is no protection {id}")));
     }
-    state.protections.retain(|protection| protection.id != id);
-    Ok(())
+    Err(rejected(format!(
+        "there are {RECORDS_MAX} protections already; see `ozone admin recovery status`"
+    )))
 }
 
 impl Core {
@@ -80,7 +77,7 @@ impl Core {
     }
 
     pub(super) fn retain(
-        &self,
+        &mut self,
         state: &mut State,
         retain: &Retain,
         now: Millis,
@@ -91,21 +88,87 @@ impl Core {
             it.since_ms = self.ledger.wall(now);
             it.until_ms = it.since_ms.saturating_add(duration_ms);
         }
-        if let Some(service) = &retain.service {
-            let before = longest_window(state);
-            service_mut(state, service)?.window_ms = retain.window_ms;
-            let after = longest_window(state);
-            // A longer window also applies to what is still kept. A shorter one begins now, and none lets the old one run out.
-            let latest = self.ledger.wall(now).saturating_add(protection_ms(after));
-            for it in state.protections.iter_mut().filter(|it| it.is_window && after > 0) {
-                it.until_ms = it.until_ms.saturating_add(after.saturating_sub(before)).min(latest);
-            }
+        if state.kept_since_ms.is_none() || retain.service.is_some() {
+            state.kept_since_ms = Some(retained_since(state, self.ledger.wall(now)));
         }
+        self.cover_window(state, now);
+        let Some(service) = &retain.service else { return Ok(()) };
+        let before = longest_window(state);
+        service_mut(state, service)?.window_ms = retain.window_ms;
+        let after = longest_window(state);
+        if after < before {
+            self.keep_window(state, before, now)?;
+        }
+        // A longer window also applies to what is still kept.
+        let latest = self.ledger.wall(now).saturating_add(protection_ms(after));
+        for it in state.protections.iter_mut().filter(|it| it.is_window && after != before) {
+            it.until_ms = it.until_ms.saturating_add(after).saturating_sub(before).min(latest);
+        }
+        self.cover_window(state, now);
+        Ok(())
+    }
+
+    fn cover_window(&self, state: &mut State, now: Millis) {
         if let Some(window_ms) = self.uncovered_window(state, now) {
             let protection = self.new_protection(state, protection_ms(window_ms), now);
             state.protections.push(Protection { is_window: true, ..protection });
         }
+    }
+
+    /// Lets the states up to now expire by the window that they were promised.
+    fn keep_window(
+        &mut self,
+        state: &mut State,
+        window_ms: u64,
+        now: Millis,
+    ) -> Result<(), ScmError> {
+        check_count(state)?;
+        let (since_ms, last_local_id) = (self.ledger.wall(now), self.end_local_ids());
+        let mut from_ms = state.kept_since_ms.unwrap_or(since_ms);
+        for it in state.protections.clone().into_iter().filter(|it| it.is_window) {
+            state.last_protection += 1;
+            state.protections.push(Protection {
+                id: state.last_protection,
+                directory: "a former retention time".to_owned(),
+                from_ms: Some(from_ms),
+                since_ms,
+                last_local_id,
+                is_window: false,
+                ..it
+            });
+            // The next protection was added before the first deletion after this time.
+            from_ms = from_ms.max(it.until_ms.saturating_sub(window_ms));
+        }
         Ok(())
+    }
+
+    /// Protects the states that the holds cover, before they end.
+    pub(super) fn keep_held(
+        &mut self,
+        state: &mut State,
+        keep: Keep,
+        now: Millis,
+    ) -> Result<(), ScmError> {
+        if state.holds.iter().any(Hold::is_for_lost_history) {
+            state.kept_since_ms = keep.kept_since_ms.or(state.kept_since_ms);
+        }
+        if let Some(held_ms) = held_since(state).filter(|_| keep.duration_ms > 0) {
+            check_count(state)?;
+            let protection = Protection {
+                directory: "an abandoned history".to_owned(),
+                from_ms: Some(held_ms.min(retained_since(state, self.ledger.wall(now)))),
+                last_local_id: self.end_local_ids(),
+                ..self.new_protection(state, keep.duration_ms, now)
+            };
+            state.protections.push(protection);
+        }
+        Ok(())
+    }
+
+    /// Returns the last local id so far. Later blocks get ids of a new batch, so that they are not protected.
+    fn end_local_ids(&mut self) -> i64 {
+        self.ids.discard(sequence::LOCAL_ID);
+        self.ledger.last_id(sequence::LOCAL_ID)
     }
 
     /// A protection of all blocks that are deleted from now on.
@@ -135,11 +198,7 @@ impl Core {
         if begin.protect_ms == 0 {
             return Ok(None);
         }
-        if state.protections.len() >= RECORDS_MAX {
-            return Err(rejected(format!(
-                "{RECORDS_MAX} backups are protected already; see `ozone admin recovery status`"
-            )));
-        }
+        check_count(state)?;
         let protection = self.new_protection(state, begin.protect_ms, now);
         state.protections.push(Protection { directory: begin.directory.clone(), ..protection });
         Ok(Some(state.last_protection))
@@ -160,9 +219,7 @@ impl Core {
             *newest = Some(backup.clone());
         }
         if let Some(own) = state.protections.iter_mut().find(|it| Some(it.id) == end.protection) {
-            // Later blocks get ids of a new batch, so that they are not protected.
-            self.ids.discard(sequence::LOCAL_ID);
-            own.last_local_id = own.last_local_id.min(self.ledger.last_id(sequence::LOCAL_ID));
+            own.last_local_id = own.last_local_id.min(self.end_local_ids());
         }
         Ok(())
     }

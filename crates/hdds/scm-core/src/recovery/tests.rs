@@ -1,3 +1,5 @@
+mod retention;
+
 use hdds_proto::hdds::container_replica_proto::State as Wire;
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{ContainerReplicaProto, DeletedBlocksTransaction};
@@ -463,17 +465,6 @@ fn a_doubtful_jump_of_the_clock_neither_ends_a_window_nor_prolongs_it_after_the_
     };
     assert_eq!(days_kept(365 * DAY_MS), [1, 366]);
     assert_eq!(days_kept(0), [1, 1]);
-}
-
-#[test]
-fn a_longer_window_extends_what_is_kept_and_a_shorter_one_begins_at_once() {
-    let mut world = World::ready(3);
-    let mut days_kept = |days: u64| {
-        let retain = Retain { service: Some("om".to_owned()), window_ms: days * DAY_MS };
-        let first = world.command(Command::Retain(retain)).state.protections.remove(0);
-        (first.id, (first.until_ms - world.now) / DAY_MS)
-    };
-    assert_eq!([1, 8, 2, 0].map(&mut days_kept), [(1, 1), (1, 8), (1, 2), (1, 2)]);
 }
 
 #[test]

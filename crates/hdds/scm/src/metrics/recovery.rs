@@ -6,7 +6,10 @@ use ozone_metrics::{Kind, Records};
 pub fn collect(recovery: &Response, records: &mut Records) {
     let mut record = records.record("SCMRecoveryMetrics");
     record.gauge("DeletionHolds", recovery.state.holds.len());
-    record.gauge("ProtectedBackups", recovery.state.protections.len());
+    record.gauge(
+        "ProtectedBackups",
+        recovery.state.protections.iter().filter(|it| it.is_backup()).count(),
+    );
     record.gauge("ProtectedBlocks", recovery.protected_blocks);
     record.gauge("ProtectedBytes", recovery.protected_bytes);
     for service in &recovery.state.services {

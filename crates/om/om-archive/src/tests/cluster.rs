@@ -8,12 +8,13 @@ use anyhow::{Context, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hdds_client::BlockLocation;
+use hdds_proto::recovery::Kept;
 use hdds_types::{BlockId, ContainerId, LocalId};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::{BlockRef, Blocks, Extent, Listing, NewBlock, Stored};
+use crate::{BlockRef, Blocks, Extent, Listing, NewBlock, Stored, Unsupported};
 
 /// The calls of the block layer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,6 +31,9 @@ pub struct State {
     pub queued: BTreeSet<BlockRef>,
     pub datanodes: BTreeSet<String>,
     pub is_scm_down: bool,
+    pub is_scm_java: bool,
+    pub kept: Option<Kept>,
+    pub dropped_ms: u64,
     /// The probability that an append fails before it is stored, and that it fails afterwards.
     pub failures: f64,
     pub written_bytes: usize,
@@ -48,6 +52,9 @@ impl Cluster {
             queued: BTreeSet::new(),
             datanodes: ["dn1", "dn2", "dn3"].map(str::to_owned).into(),
             is_scm_down: false,
+            is_scm_java: false,
+            kept: None,
+            dropped_ms: 0,
             failures: 0.0,
             written_bytes: 0,
             calls: Calls::default(),
@@ -65,6 +72,7 @@ impl Cluster {
         let (copy, own) = (Self::new(0), self.lock());
         copy.lock().blocks = own.blocks.clone();
         copy.lock().datanodes = own.datanodes.clone();
+        copy.lock().kept = own.kept.clone();
         copy
     }
 
@@ -113,11 +121,24 @@ impl Blocks for Cluster {
 
     async fn list(&self) -> anyhow::Result<Listing> {
         self.call_scm().await?;
+        ensure!(!self.lock().is_scm_java, Unsupported);
         self.lock().calls.listings += 1;
         let blocks =
             self.lock().blocks.iter().map(|(id, block)| (*id, stored(*id, block))).collect();
         self.transit().await;
-        Ok(Listing { blocks, datanodes: self.lock().datanodes.clone(), ..Listing::default() })
+        let State { datanodes, kept, dropped_ms, .. } = &*self.lock();
+        let (datanodes, kept) = (datanodes.clone(), kept.clone());
+        Ok(Listing {
+            blocks,
+            datanodes,
+            kept,
+            window_dropped_ms: *dropped_ms,
+            ..Listing::default()
+        })
+    }
+
+    async fn list_of(&self, _: &str) -> anyhow::Result<Listing> {
+        Ok(Listing::default())
     }
 
     async fn read(&self, block: &Stored, bytes: u64) -> anyhow::Result<Bytes> {

@@ -1,12 +1,13 @@
 //! The key file is added, replaced, or removed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::service::{Om, Service, keys};
 use super::{SETTLED, advance, block_ids, forced, oldest_ms, reached, rejection};
-use crate::Wanted;
+use crate::{Keys, Wanted};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -23,7 +24,7 @@ async fn archived_with(names: &[&str], window: Duration) -> (Service, Om, Wanted
 }
 
 /// Lets much time pass, without the checks in between.
-async fn skip(duration: Duration) {
+pub(super) async fn skip(duration: Duration) {
     tokio::time::advance(duration).await;
     sleep(SETTLED).await;
 }
@@ -42,14 +43,14 @@ async fn no_sequence_of_key_files_erases_the_window() {
         for is_power_cut in [false, true] {
             println!("{first:?}, then {second:?}; power cut: {is_power_cut}");
             let (mut service, mut om, earlier) = archived_with(first, HOUR).await;
-            let oldest = om.archiver.status().oldest_ms;
+            let oldest = oldest_ms(&service, &om).await;
             om.disk.lock().sequence += u64::from(is_power_cut);
             restart_with(&mut service, &mut om, second).await;
             advance(&om, 460).await;
             for last in [&[&["c"], first].concat()[..], first] {
                 restart_with(&mut service, &mut om, last).await;
                 assert_eq!(service.rebuild(earlier.clone()).await.unwrap().end.index, 420);
-                assert_eq!(Some(oldest_ms(&service, &om).await), oldest);
+                assert_eq!(oldest_ms(&service, &om).await, oldest);
                 assert_eq!(reached(&service).await, 460);
             }
             om.kill().await;
@@ -114,4 +115,44 @@ async fn an_unencrypted_state_from_after_the_first_key_is_never_restored() {
     for at_ms in [None, Some(service.now_ms() - 20_000)] {
         assert_eq!(service.rebuild(Wanted { at_ms, ..forced() }).await.unwrap().end.index, 440);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finished_rotation_is_no_finding_although_the_freed_blocks_are_still_there() {
+    let (mut service, mut om, _) = archived_with(&["a"], Duration::ZERO).await;
+    for names in [&["b", "a"][..], &["b"]] {
+        service.keys = keys(names);
+        service.restart(&mut om, |_| ()).await;
+        sleep(SETTLED).await;
+    }
+    assert!(om.archiver.status().unreadable.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rotated_cluster_keys_are_passed_on_until_their_states_have_expired() {
+    let derived = |ids: &[u8]| {
+        Arc::new(Keys::new(None, ids.iter().map(|id| (id.to_string(), [*id; 32])).collect()))
+    };
+    let mut service = Service::new(0, HOUR);
+    service.keys = derived(&[1]);
+    let mut om = service.start("om1", 0, 400);
+    sleep(SETTLED).await;
+    let earlier = Wanted { at_ms: Some(service.now_ms() - 1), ..Wanted::default() };
+    advance(&om, 420).await;
+    for ids in [&[2, 1][..], &[2], &[3, 2], &[3]] {
+        service.keys = derived(ids);
+        service.restart(&mut om, |_| ()).await;
+        sleep(SETTLED).await;
+        assert!(om.archiver.status().unreadable.is_none());
+        service.keys = derived(ids);
+        assert_eq!(service.rebuild(earlier.clone()).await.unwrap().end.index, 400);
+    }
+    for index in [1_000, 1_500, 2_000, 2_500] {
+        advance(&om, index).await;
+        skip(2 * HOUR).await;
+        service.cluster.run_deletions(1.0);
+        sleep(SETTLED).await;
+    }
+    service.keys = derived(&[3]);
+    assert_eq!((reached(&service).await, service.keys.inherited_count()), (2_500, 0));
 }

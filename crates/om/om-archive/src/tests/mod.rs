@@ -5,6 +5,7 @@ mod cluster;
 mod cost;
 mod format;
 mod key_changes;
+mod retention;
 mod seeded;
 mod service;
 
@@ -196,23 +197,6 @@ async fn a_trial_restore_does_not_replace_an_idle_service() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_former_epoch_stays_until_the_hold_is_released() {
-    let (service, om) = archived(Duration::ZERO).await;
-    om.kill().await;
-    let restored = service.start("om1", 1_000, 1_000);
-    for is_released in [false, true] {
-        restored.disk.lock().role.is_current_leader = is_released;
-        sleep(SETTLED).await;
-        service.cluster.run_deletions(1.0);
-        assert_eq!(reached(&service).await, 1_000);
-        assert_eq!(
-            service.rebuild(Wanted { epoch: Some(0), ..Wanted::default() }).await.is_err(),
-            is_released
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_stream_of_a_diverged_member_is_not_restored() {
     let (service, om) = archived(Duration::ZERO).await;
     let _sound = service.start("om2", 0, 470);
@@ -234,7 +218,7 @@ async fn a_window_that_is_set_after_a_deletion_does_not_cover_it() {
     sleep(SETTLED).await;
     let after = at(&service);
     advance(&om, 500).await;
-    assert!(rejection(&service, before).await.contains("outside ozonide.om.archive.window"));
+    assert!(rejection(&service, before).await.contains("outside ozonide.recovery.retention"));
     assert_eq!(service.rebuild(after).await.unwrap().end.index, 490);
 }
 
@@ -287,7 +271,7 @@ async fn a_window_that_was_dropped_stays_so_when_scm_is_lost() {
     om.disk.lock().role.notes.window_dropped_ms = service.now_ms();
     sleep(Duration::from_secs(1)).await;
     let after = at();
-    assert!(rejection(&service, before).await.contains("unprotect"));
+    assert!(rejection(&service, before).await.contains("recovery expire"));
     advance(&om, 500).await;
     assert_eq!(service.rebuild(after).await.unwrap().end.index, 490);
 }
@@ -406,9 +390,9 @@ async fn a_former_members_log_that_cannot_be_read_is_kept_since_it_may_reach_fur
 
 /// The oldest time that a member offers, which a restore must accept.
 async fn oldest_ms(service: &Service, om: &Om) -> u64 {
-    let at_ms = om.archiver.status().oldest_ms;
-    service.rebuild(Wanted { at_ms, ..Wanted::default() }).await.unwrap();
-    at_ms.unwrap()
+    let oldest_ms = *om.archiver.status().points.spans(0, service.now_ms())[0].start();
+    service.rebuild(Wanted { at_ms: Some(oldest_ms), ..Wanted::default() }).await.unwrap();
+    oldest_ms
 }
 
 #[tokio::test(start_paused = true)]

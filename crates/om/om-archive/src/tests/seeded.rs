@@ -68,6 +68,7 @@ impl Run {
             20..30 => service.cluster.run_deletions(0.7),
             30..40 => self.free().await,
             40..48 => self.lose_everything().await,
+            50..52 => self.restore_offered().await,
             48..50 => sleep(Duration::from_secs(8)).await,
             _ => {
                 self.index += rng.random_range(1..25);
@@ -88,6 +89,25 @@ impl Run {
         if timeout(Duration::from_secs(1), leader.archiver.await_archived(self.index)).await.is_ok()
         {
             self.freed.push((self.service.now_ms(), self.index));
+        }
+    }
+
+    /// Both ends and the middle of each span that the leader offers give the state of their time.
+    async fn restore_offered(&self) {
+        let points = self.oms[self.leader].1.archiver.status().points;
+        for span in points.spans(0, self.service.now_ms()) {
+            let (first, last) = (span.start() + 1_000, *span.end());
+            for at_ms in [first, first.midpoint(last), last].into_iter().filter(|_| first < last) {
+                let wanted = Wanted { at_ms: Some(at_ms), force: true, ..Wanted::default() };
+                let reached = self.service.rebuild(wanted).await.unwrap().end.index;
+                let until = |times: &[(u64, u64)]| {
+                    times.iter().rfind(|it| it.0 <= at_ms).map_or(0, |it| it.1)
+                };
+                assert!(
+                    (until(&self.freed)..=until(&self.applied)).contains(&reached),
+                    "{reached} at {at_ms} ms of {span:?}"
+                );
+            }
         }
     }
 

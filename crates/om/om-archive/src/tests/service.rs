@@ -188,7 +188,10 @@ fn directory() -> TempDir {
 /// Each key is its name's first byte, repeated.
 pub fn keys(names: &[&str]) -> Arc<Keys> {
     let keys = names.iter().map(|name| ((*name).to_owned(), [name.as_bytes()[0]; 32])).collect();
-    Arc::new(Keys(names.first().map(|usual| MasterKeys { keys, usual: (*usual).to_owned() })))
+    Arc::new(Keys::new(
+        names.first().map(|usual| MasterKeys { keys, usual: (*usual).to_owned() }),
+        Vec::new(),
+    ))
 }
 
 impl Service {

@@ -1,15 +1,68 @@
 //! Decides which blocks a member frees. Does no I/O.
 //!
 //! Each member frees its own blocks, since only it knows what it is about to refer to. The leader also frees those of former
-//! members and of other epochs, once its own chains cover the window.
+//! members and of other epochs, once its own chains cover the window. A state is freed only when it has expired, or an
+//! administrator has given it up at SCM.
 
 use std::collections::BTreeSet;
+
+use hdds_proto::recovery::ABANDONED_HISTORY_MS;
 
 use super::Role;
 use super::journal::Cursor;
 use super::unreadable::Unreadable;
-use crate::catalog::{Block, Catalog, Chain};
+use crate::blocks::Listing;
+use crate::catalog::{Block, Catalog, Chain, Link};
 use crate::format::{Base, BlockRef, Extent};
+use crate::kept::{Span, union};
+
+/// Which states must stay.
+pub(super) struct Retention {
+    now_ms: u64,
+    /// The beginning of the window.
+    cutoff_ms: u64,
+    /// The histories that were abandoned after this time stay.
+    abandoned_ms: u64,
+    /// What holds and protections cover.
+    spans: Vec<Span>,
+}
+
+impl Retention {
+    /// A member's own `window_ms` counts only if it is longer than SCM's, so that a restart with a shorter one frees nothing.
+    pub fn new(listing: &Listing, window_ms: u64, now_ms: u64) -> Self {
+        let kept = listing.kept.clone().unwrap_or_default();
+        let ago = |ms| now_ms.saturating_sub(ms).max(listing.window_dropped_ms.min(now_ms));
+        Self {
+            now_ms,
+            cutoff_ms: ago(window_ms.max(kept.retention_ms)),
+            abandoned_ms: ago(ABANDONED_HISTORY_MS),
+            spans: union(kept.spans.iter().map(|it| it.from_ms..=it.to_ms.unwrap_or(u64::MAX))),
+        }
+    }
+
+    pub fn is_on_hold(&self) -> bool {
+        self.is_protected_since(u64::MAX)
+    }
+
+    pub fn keeps_the_past(&self) -> bool {
+        !self.is_expired(self.now_ms)
+    }
+
+    /// Whether no state before this time must stay.
+    pub fn is_expired(&self, time_ms: u64) -> bool {
+        time_ms <= self.cutoff_ms && self.spans.iter().all(|span| time_ms <= *span.start())
+    }
+
+    /// Whether a history that was abandoned at this time must stay.
+    pub fn keeps_abandoned(&self, time_ms: u64) -> bool {
+        time_ms > self.abandoned_ms
+    }
+
+    /// Whether a hold or protection covers a state from this time on.
+    fn is_protected_since(&self, time_ms: u64) -> bool {
+        self.spans.iter().any(|span| time_ms <= *span.end())
+    }
+}
 
 /// What a member keeps of its own chains.
 #[derive(Default)]
@@ -29,8 +82,7 @@ pub(super) struct Collector<'a> {
     /// From before the listing.
     pub cursor: &'a Cursor,
     pub role: &'a Role,
-    /// The beginning of the window.
-    pub cutoff_ms: u64,
+    pub retention: Retention,
     /// The heads that may reach a higher log index than the cursor, among those that this member is in charge of.
     pub further: BTreeSet<BlockRef>,
     pub unreadable: &'a Unreadable,
@@ -43,13 +95,33 @@ impl<'a> Collector<'a> {
         retained.is_gapless = retained.covers_window;
         for chain in self.catalog.chains() {
             let head = chain.head();
-            if head.label.writer == self.cursor.writer
-                && (!retained.covers_window || self.further.contains(&head.extent.block))
-            {
+            if head.label.writer != self.cursor.writer {
+                continue;
+            }
+            if !retained.covers_window || self.further.contains(&head.extent.block) {
                 self.retain(&chain, &mut retained);
+            }
+            for span in &self.retention.spans {
+                self.retain_span(&chain, span, &mut retained);
             }
         }
         retained
+    }
+
+    /// Keeps a chain from its last checkpoint before a span to the first checkpoint after it.
+    fn retain_span(&self, chain: &Chain<'a>, span: &Span, retained: &mut Retained<'a>) {
+        let is_early = |base: &Base| base.until.time_ms <= *span.end();
+        let is_needed = |it: &&Link<'_>| {
+            it.log.start.time_ms <= *span.end() || it.log.base.as_ref().is_none_or(is_early)
+        };
+        for base in chain.bases().into_iter().filter(|base| is_early(base)) {
+            let Ok(since) = chain.since(base) else { break };
+            retained.bases.push(base);
+            retained.blocks.extend(since.iter().filter(is_needed).map(|it| it.extent.block));
+            if base.until.time_ms <= *span.start() && self.catalog.has_all(&base.manifest) {
+                break;
+            }
+        }
     }
 
     /// Keeps a chain from its last checkpoint before the window.
@@ -58,7 +130,9 @@ impl<'a> Collector<'a> {
         for base in chain.bases() {
             let Ok(since) = chain.since(base) else { break };
             retained.bases.push(base);
-            if base.until.time_ms <= self.cutoff_ms && self.catalog.has_all(&base.manifest) {
+            if base.until.time_ms <= self.retention.cutoff_ms
+                && self.catalog.has_all(&base.manifest)
+            {
                 (links, retained.covers_window) = (since, true);
                 break;
             }
@@ -70,11 +144,16 @@ impl<'a> Collector<'a> {
         let blocks = || self.catalog.blocks.values();
         let is_spared = |block: &Block| {
             self.unreadable.is_in_grace_period(block.label.block)
-                || self.unreadable.contains(block.label.block) && !retained.is_gapless
+                || self.unreadable.contains(block.label.block)
+                    && (!retained.is_gapless
+                        || self.retention.is_protected_since(block.label.time_ms))
         };
         // Another writer's blocks go together.
         let is_needed = |it: &&Block| {
-            it.label.time_ms > self.cutoff_ms
+            let (time_ms, retention) = (it.label.time_ms, &self.retention);
+            time_ms > retention.cutoff_ms
+                || retention.is_protected_since(time_ms)
+                || self.abandoned_ms(it).is_some_and(|ms| retention.keeps_abandoned(ms))
                 || self.further.contains(&it.label.block)
                 || is_spared(it)
         };
@@ -93,6 +172,12 @@ impl<'a> Collector<'a> {
                 && !self.is_pinned(block)
         };
         blocks().filter(is_garbage).map(Block::extent).collect()
+    }
+
+    /// For a block of another epoch, when this epoch replaced that one. A trial beside this epoch ends with its last block.
+    fn abandoned_ms(&self, Block { label, .. }: &Block) -> Option<u64> {
+        (label.writer.epoch != self.cursor.writer.epoch)
+            .then(|| label.time_ms.max(self.role.epoch_began_ms))
     }
 
     /// Whether a log block may have been begun after the cursor, or marks a stream that is still there as diverged.

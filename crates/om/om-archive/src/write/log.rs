@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::journal::Cursor;
 use super::{Archiver, Shared, retry_pause, schedule};
 use crate::blocks::NewBlock;
-use crate::format::{Base, Entry, Extent, Label, LogLabel};
+use crate::format::{Base, Entry, Extent, Label, LogLabel, Notes};
 use crate::seal::Cipher;
 
 /// An append ends with the frame that reaches this size.
@@ -119,6 +119,7 @@ impl LogWriter<'_> {
             log_bytes,
             is_encrypted: archiver.reader.keys.current().is_some(),
             unencrypted_until: tail.log.unencrypted_until,
+            former_service: tail.log.former_service.clone(),
             ..cursor
         });
         archiver.shared.send_modify(|shared| {
@@ -149,14 +150,16 @@ impl LogWriter<'_> {
 }
 
 fn log_label(archiver: &Archiver, cursor: &Cursor) -> LogLabel {
-    let Shared { role, unencrypted_until, .. } = &*archiver.shared.borrow();
+    let shared = archiver.shared.borrow();
+    let Shared { role, unencrypted_until, former_service, .. } = &*shared;
     LogLabel {
         stream: cursor.stream,
         start: cursor.archived,
         previous: cursor.tail,
         window_ms: archiver.window_ms(),
         is_current: role.is_current_leader,
-        notes: role.notes,
+        notes: Notes { window_dropped_ms: shared.dropped_ms(), ..role.notes },
+        former_service: former_service.clone(),
         unencrypted_until: *unencrypted_until,
         ..LogLabel::default()
     }

@@ -5,12 +5,12 @@
 //! | `recorder`, `journal` | the frames that are not archived yet |
 //! | `schedule` | when they are due |
 //! | `log` | appends them |
-//! | `upkeep`, `manifests` | checks the chain, and decides when to take a checkpoint and to free blocks |
+//! | `upkeep` | checks the chain, and decides when to take a checkpoint and to free blocks |
 //! | `checkpoint` | uploads one |
 //! | `garbage` | which blocks are no longer needed |
 //! | `unreadable` | the blocks that are kept because they cannot be read |
 //! | `first_key` | vouches for the blocks from before the archive got a key |
-//! | `disabled` | marks the end of a stream |
+//! | `disabled` | marks the end of a stream, and frees an archive that was turned off |
 
 mod checkpoint;
 mod disabled;
@@ -18,7 +18,6 @@ mod first_key;
 mod garbage;
 mod journal;
 mod log;
-mod manifests;
 mod recorder;
 mod schedule;
 mod unreadable;
@@ -31,15 +30,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use compile_once::compile_once;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 pub use recorder::{Opened, Recorder, Schema};
 pub use unreadable::UnreadableBlocks;
 
 use crate::blocks::NewBlock;
 pub use crate::format::Identity;
-use crate::format::{Base, Label, Notes, Point};
+use crate::format::{Base, FormerService, Label, Notes, Point};
 use crate::read::Reader;
-use crate::recovery_points::RecoveryPoints;
+use crate::recovery_points::{Finder, RecoveryPoints};
 
 /// The Ozone Manager whose database is archived.
 #[async_trait]
@@ -81,6 +81,10 @@ pub struct Role {
     pub members: Vec<String>,
     /// For the labels of its log.
     pub notes: Notes,
+    /// When a restore began its epoch, in milliseconds since 1970; 0 if that is unknown.
+    pub epoch_began_ms: u64,
+    /// The retention time that SCM has last confirmed. A change makes the member list the archive at once.
+    pub retention_ms: u64,
 }
 
 impl Role {
@@ -115,7 +119,7 @@ pub struct Policy {
     pub optional_below: Option<usize>,
     /// The replicas of new blocks. Those with fewer are replaced.
     pub replicas: u32,
-    /// How far back a state can be restored.
+    /// The retention time: how far back a state can be restored.
     pub window: Duration,
     /// A checkpoint is taken when the log exceeds this size and a quarter of the database.
     pub log_bytes_min: u64,
@@ -136,8 +140,12 @@ pub struct Status {
     pub is_restorable: bool,
     /// The age of the oldest change that it cannot restore.
     pub lag: Duration,
-    /// The oldest time that the service's archive can restore, in milliseconds since 1970; `None` without a window.
-    pub oldest_ms: Option<u64>,
+    /// What the service's archive can restore.
+    pub points: RecoveryPoints,
+    /// The epoch that it writes.
+    pub epoch: u64,
+    /// For how long the blocks could not be listed.
+    pub unchecked: Duration,
     /// What it could not read at the last check.
     pub unreadable: Option<UnreadableBlocks>,
     /// The size of its blocks on one replica, at the last check.
@@ -169,7 +177,12 @@ struct Shared {
     datanodes: Vec<String>,
     /// For the labels of the log.
     unencrypted_until: Option<Point>,
+    former_service: Option<FormerService>,
     recovery_points: RecoveryPoints,
+    /// Since when listings have failed.
+    unchecked_since: Option<Instant>,
+    /// The last time at which the leading SCM was one that keeps no deleted blocks.
+    unsupported_ms: u64,
     unreadable: Option<UnreadableBlocks>,
     role: Role,
     is_dormant: bool,
@@ -180,6 +193,13 @@ struct Shared {
     checkpoints: u64,
     log_error: Option<String>,
     upkeep_error: Option<String>,
+}
+
+impl Shared {
+    /// The states before this time may have lost blocks.
+    fn dropped_ms(&self) -> u64 {
+        self.role.notes.window_dropped_ms.max(self.unsupported_ms)
+    }
 }
 
 /// Archives the database of one member.
@@ -256,8 +276,38 @@ impl Archiver {
         log::mark_diverged(self).await
     }
 
+    /// Returns the id that the service had before, once one is known.
+    pub async fn former_service(&self) -> String {
+        let mut changes = self.shared.subscribe();
+        loop {
+            let labelled = changes.borrow_and_update().former_service.clone();
+            if let Some(former) = labelled.or_else(|| self.recorder.cursor().former_service) {
+                return former.id;
+            }
+            // The wait cannot fail, because `self` owns the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// The status with the recovery points of a new listing.
+    ///
+    /// # Errors
+    /// SCM failed.
+    #[compile_once]
+    pub async fn fresh_status(&self) -> anyhow::Result<Status> {
+        let cursor = self.recorder.cursor();
+        let (own, catalog) = (cursor.tail.zip(Some(cursor.archived)), self.reader.catalog().await?);
+        let points = Finder::new(&self.reader).find(&catalog, own, &|_| false, self.now_ms()).await;
+        Ok(self.status_with(points))
+    }
+
     /// Does no I/O.
     pub fn status(&self) -> Status {
+        let points = self.shared.borrow().recovery_points.clone();
+        self.status_with(points)
+    }
+
+    fn status_with(&self, points: RecoveryPoints) -> Status {
         let (shared, (cursor, waiting)) = (self.shared.borrow(), self.recorder.waiting(1));
         let since_ms = waiting
             .first()
@@ -266,10 +316,10 @@ impl Archiver {
             .chain(shared.unsound_since_ms)
             .min();
         let now_ms = self.now_ms();
-        let kept_ms =
-            now_ms.saturating_sub(self.window_ms()).max(shared.role.notes.window_dropped_ms);
         Status {
-            oldest_ms: shared.recovery_points.oldest_ms(kept_ms, now_ms),
+            points: points.updated(since_ms, shared.dropped_ms()),
+            unchecked: shared.unchecked_since.map_or(Duration::ZERO, |since| since.elapsed()),
+            epoch: cursor.writer.epoch,
             unreadable: shared.unreadable.clone(),
             is_restorable: shared.sound_stream == Some(cursor.stream),
             lag: Duration::from_millis(since_ms.map_or(0, |since| now_ms.saturating_sub(since))),

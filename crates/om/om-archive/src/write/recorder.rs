@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::journal::{Cursor, Journal, Record};
-use crate::format::{Frame, Identity, Point};
+use crate::format::{FormerService, Frame, Identity, Point};
 use crate::rows;
 
 /// The journal is rewritten when it exceeds twice the waiting frames by this much.
@@ -97,8 +97,15 @@ impl Queue {
     }
 
     fn begin_stream(&mut self, index: u64, time_ms: u64) {
-        let Cursor { writer, base, former_base, is_encrypted, unencrypted_until, .. } =
-            std::mem::take(self).cursor;
+        let Cursor {
+            writer,
+            base,
+            former_base,
+            is_encrypted,
+            unencrypted_until,
+            former_service,
+            ..
+        } = std::mem::take(self).cursor;
         self.cursor = Cursor {
             writer,
             stream: rand::random(),
@@ -106,6 +113,7 @@ impl Queue {
             former_base: base.or(former_base),
             is_encrypted,
             unencrypted_until,
+            former_service,
             ..Cursor::default()
         };
     }
@@ -137,7 +145,10 @@ impl Recorder {
         unwritten.and_then(|it| it.cursor).into_iter().for_each(|cursor| queue.advance(cursor));
         let is_own = queue.cursor.writer == opened.writer;
         if !is_own {
-            queue.cursor = Cursor { writer: opened.writer, ..Cursor::default() };
+            let id = queue.cursor.writer.service.clone();
+            let is_renamed = !id.is_empty() && id != opened.writer.service;
+            let former_service = is_renamed.then(|| FormerService { id, until_ms: (self.clock)() });
+            queue.cursor = Cursor { writer: opened.writer, former_service, ..Cursor::default() };
         }
         if !is_own || !is_whole || queue.end().index != opened.index {
             queue.begin_stream(opened.index, (self.clock)());

@@ -27,11 +27,16 @@ pub struct UnreadableBlocks {
 pub(super) struct Unreadable(BTreeMap<BlockRef, Instant>);
 
 impl Unreadable {
-    /// Takes the blocks that are unreadable now, with the causes. Returns the finding.
-    pub fn update(&mut self, causes: BTreeMap<BlockRef, String>) -> Option<UnreadableBlocks> {
+    /// Takes the blocks that are unreadable now, with the causes. Returns the finding, which leaves out the needless ones.
+    pub fn update(
+        &mut self,
+        mut causes: BTreeMap<BlockRef, String>,
+        is_needless: impl Fn(BlockRef) -> bool,
+    ) -> Option<UnreadableBlocks> {
         let since = |id| self.0.get(id).copied().unwrap_or_else(Instant::now);
         let blocks: BTreeMap<_, _> = causes.keys().map(|id| (*id, since(id))).collect();
         let had_none = std::mem::replace(&mut self.0, blocks).is_empty();
+        causes.retain(|id, _| !is_needless(*id));
         let (count, cause) = (causes.len() as u64, causes.into_values().next()?);
         if had_none {
             tracing::warn!(count, cause, "failed to read blocks of the archive; they are kept");

@@ -10,15 +10,14 @@ use tokio::time::{Instant, sleep};
 
 use super::checkpoint::{self, Uploaded};
 use super::first_key::FirstKey;
-use super::garbage::Collector;
+use super::garbage::{Collector, Retention};
 use super::journal::Cursor;
-use super::manifests::Manifests;
 use super::unreadable::Unreadable;
 use super::{Archiver, Role};
 use crate::blocks::Unsupported;
 use crate::catalog::{Block, Catalog, Chain};
 use crate::format::{Base, BlockRef, Extent};
-use crate::recovery_points::RecoveryPoints;
+use crate::recovery_points::Finder;
 
 const TICK: Duration = Duration::from_millis(500);
 /// Listings take at most this fraction of the time.
@@ -32,7 +31,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 struct Upkeep<'a> {
     archiver: &'a Archiver,
-    manifests: Manifests<'a>,
+    finder: Finder<'a>,
     /// The last log index of each other chain of this epoch that the member is in charge of, or why it was not read.
     heads: BTreeMap<Extent, Result<u64, String>>,
     unreadable: Unreadable,
@@ -42,6 +41,8 @@ struct Upkeep<'a> {
     incomplete_since: Option<Instant>,
     /// The checkpoint that the journal named at the start. The disk may have been rolled back since.
     inherited: Option<Base>,
+    /// The same, also after it was found complete.
+    at_start: Option<Base>,
     /// The last time at which a later epoch was seen writing.
     rival_ms: u64,
     /// The attempts at a checkpoint since a new one was last found complete, and that one.
@@ -97,13 +98,14 @@ impl<'a> Upkeep<'a> {
         let inherited = cursor.base.or(cursor.former_base);
         Self {
             archiver,
-            manifests: Manifests::new(&archiver.reader),
+            finder: Finder::new(&archiver.reader),
             heads,
             unreadable,
             first_key,
             uploaded,
             deleted,
             incomplete_since: None,
+            at_start: inherited.clone(),
             inherited,
             rival_ms: 0,
             fruitless: 0,
@@ -165,11 +167,7 @@ impl<'a> Upkeep<'a> {
     /// Returns whether the next round is due at once.
     async fn round(&mut self, cursor: &Cursor, role: &Role) -> anyhow::Result<bool> {
         let (archiver, began) = (self.archiver, Instant::now());
-        let mut catalog = archiver.reader.catalog().await.inspect_err(|error| {
-            if error.is::<Unsupported>() && archiver.policy.optional_below.is_some() {
-                archiver.suspend();
-            }
-        })?;
+        let mut catalog = self.list().await?;
         self.listing = began.elapsed();
         // This follows the listing, because the old stream goes on without SCM, and a new one could not begin.
         if self.needs_rewind() {
@@ -187,13 +185,18 @@ impl<'a> Upkeep<'a> {
             return Ok(true);
         }
         let checked = self.check(&catalog, cursor).await;
+        let own = cursor.tail.zip(checked.is_ok().then_some(cursor.archived));
+        // During a hold, SCM carries out no queued deletion.
+        let (is_on_hold, deleted) = (self.retention(&catalog).is_on_hold(), &self.deleted);
+        let is_freed = |block| !is_on_hold && deleted.contains_key(&block);
+        let points = self.finder.find(&catalog, own, &is_freed, archiver.now_ms()).await;
         archiver.shared.send_modify(|shared| {
+            shared.recovery_points = points;
             shared.sound_stream = checked.is_ok().then_some(cursor.stream);
             shared.unsound_since_ms.take_if(|_| checked.is_ok());
         });
         self.read_heads(&catalog, cursor, role).await;
         self.note_unreadable(&catalog, cursor, role);
-        self.note_recovery_points(&catalog, cursor, role).await;
         match checked {
             Ok(chain) => {
                 (self.incomplete_since, self.inherited) = (None, None);
@@ -238,6 +241,25 @@ impl<'a> Upkeep<'a> {
         self.take_checkpoint(&catalog, cursor).await.map(|()| true)
     }
 
+    async fn list(&self) -> anyhow::Result<Catalog> {
+        let (archiver, listed) = (self.archiver, self.archiver.reader.catalog().await);
+        let is_unsupported = listed.as_ref().is_err_and(anyhow::Error::is::<Unsupported>);
+        archiver.tell_log(|shared| {
+            if is_unsupported {
+                shared.unsupported_ms = archiver.now_ms();
+            }
+            if listed.is_err() {
+                shared.unchecked_since.get_or_insert_with(Instant::now);
+            } else if shared.unchecked_since.take().is_some() && shared.unsupported_ms > 0 {
+                shared.rolls += 1;
+            }
+        });
+        if is_unsupported && archiver.policy.optional_below.is_some() {
+            archiver.suspend();
+        }
+        listed
+    }
+
     /// Without any block of an archive, there is no state whose blocks must be kept.
     async fn stays_dormant(&self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<bool> {
         let (archiver, listing) = (self.archiver, &catalog.listing);
@@ -262,14 +284,22 @@ impl<'a> Upkeep<'a> {
     }
 
     fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {
-        self.manifests.forget_missing(catalog);
+        self.finder.manifests.forget_missing(catalog);
+        let needed_keys = catalog.blocks.values().filter_map(|block| block.derived_key).collect();
+        self.archiver.reader.keys.pass_on(needed_keys, catalog.listing.unlisted.is_empty());
         self.deleted.retain(|_, since| since.elapsed() < DELETION_TIMEOUT);
         let own = catalog.blocks.values().filter(|block| block.label.writer == cursor.writer);
         // A new label shows a reader that this epoch has outlived the start of a later one, even if it is idle.
         let later = catalog.links().filter(|it| it.label.writer.epoch > cursor.writer.epoch);
         let rival_ms = later.map(|it| it.label.time_ms).fold(self.rival_ms, u64::max);
         let has_rival = std::mem::replace(&mut self.rival_ms, rival_ms) < rival_ms;
+        let former_service = match catalog.former_service() {
+            Some(former) => catalog.has_former_blocks.then(|| former.clone()),
+            None => cursor.former_service.clone(),
+        };
         self.archiver.tell_log(|shared| {
+            shared.rolls += u64::from(shared.former_service != former_service);
+            shared.former_service = former_service;
             shared.bytes = own.map(|block| block.extent().bytes).sum();
             let until = self.first_key.unencrypted_until;
             let has_changed = std::mem::replace(&mut shared.unencrypted_until, until) != until;
@@ -310,49 +340,25 @@ impl<'a> Upkeep<'a> {
         let corrupt =
             self.heads.iter().filter_map(|(head, it)| Some((head.block, it.clone().err()?)));
         let all = rejected.chain(unknown).chain(corrupt);
-        let finding =
-            self.unreadable.update(all.filter(|(id, _)| !self.deleted.contains_key(id)).collect());
+        // After a key rotation, the blocks that an earlier process has freed stay until their container closes.
+        let retention = self.retention(catalog);
+        let replaced = self.at_start.as_ref().filter(|base| {
+            catalog.has_all(&base.manifest) && retention.is_expired(base.until.time_ms)
+        });
+        let is_needless = |id: BlockRef| {
+            (catalog.blocks.get(&id).zip(replaced)).is_some_and(|(Block { label, .. }, base)| {
+                label.writer == cursor.writer && label.time_ms < base.until.time_ms
+            })
+        };
+        let causes = all.filter(|(id, _)| !self.deleted.contains_key(id)).collect();
+        let finding = self.unreadable.update(causes, is_needless);
         self.archiver.shared.send_modify(|shared| shared.unreadable = finding);
     }
 
-    async fn note_recovery_points(&mut self, catalog: &Catalog, cursor: &Cursor, role: &Role) {
-        if self.archiver.policy.window.is_zero() {
-            return;
-        }
-        let mut complete = Vec::new();
-        for chain in catalog.chains() {
-            if let Some(base) = self.oldest_checkpoint(catalog, &chain).await {
-                complete.push((chain, base));
-            }
-        }
-        let points =
-            RecoveryPoints::new(catalog, &complete, |it| role.is_member(&cursor.writer, it));
-        self.archiver.shared.send_modify(|shared| shared.recovery_points = points);
-    }
-
-    /// The oldest checkpoint from which a chain can be restored without force.
-    async fn oldest_checkpoint<'c>(
-        &mut self,
-        catalog: &Catalog,
-        chain: &Chain<'c>,
-    ) -> Option<&'c Base> {
-        let head = chain.head();
-        if catalog.has_diverged(head.log.stream)
-            || catalog.disabled_ms(head.log.stream).is_some()
-            || self.unreadable.contains(head.extent.block)
-        {
-            return None;
-        }
-        for base in chain.bases().into_iter().rev() {
-            if chain.since(base).is_ok()
-                && base.manifest.iter().all(|it| !self.deleted.contains_key(&it.block))
-                && let Ok(manifest) = self.manifests.get(catalog, base).await
-                && catalog.has_all(manifest.pieces())
-            {
-                return Some(base);
-            }
-        }
-        None
+    fn retention(&self, catalog: &Catalog) -> Retention {
+        let archiver = self.archiver;
+        let now_ms = archiver.member.earliest_ms().unwrap_or_else(|| archiver.now_ms());
+        Retention::new(&catalog.listing, archiver.window_ms(), now_ms)
     }
 
     /// The member's chain, if all blocks that a restore needs are there.
@@ -369,7 +375,8 @@ impl<'a> Upkeep<'a> {
         );
         let chain = catalog.chain(tail)?;
         chain.since(base)?;
-        self.manifests
+        self.finder
+            .manifests
             .get(catalog, base)
             .await?
             .pieces()
@@ -396,7 +403,7 @@ impl<'a> Upkeep<'a> {
         let (archiver, mut uploaded) = (self.archiver, std::mem::take(&mut self.uploaded));
         if let Some(last) = cursor.base.as_ref().or(cursor.former_base.as_ref())
             && !self.is_superseded(catalog, cursor, last)
-            && let Ok(manifest) = self.manifests.get(catalog, last).await
+            && let Ok(manifest) = self.finder.manifests.get(catalog, last).await
         {
             for file in manifest.files.iter().filter(|file| !file.fingerprint.is_empty()) {
                 uploaded.entry(file.fingerprint.clone()).or_insert_with(|| file.pieces.clone());
@@ -443,24 +450,24 @@ impl<'a> Upkeep<'a> {
         role: &'c Role,
         own: &Chain<'c>,
     ) -> anyhow::Result<()> {
-        let archiver = self.archiver;
-        // What refers to a block within the window may be in the container that was not listed.
-        if !archiver.policy.window.is_zero() && !catalog.listing.unlisted.is_empty() {
+        let (archiver, retention) = (self.archiver, self.retention(catalog));
+        // What refers to a block of an earlier state may be in the container that was not listed.
+        if retention.is_on_hold()
+            || retention.keeps_the_past() && !catalog.listing.unlisted.is_empty()
+        {
             return Ok(());
         }
-        let now_ms = archiver.member.earliest_ms().unwrap_or_else(|| archiver.now_ms());
-        let cutoff_ms = now_ms.saturating_sub(archiver.window_ms());
         let is_further = |(head, index): &(&Extent, &Result<u64, String>)| match index {
             Ok(index) => *index > cursor.archived.index,
             Err(_) => self.unreadable.is_in_grace_period(head.block),
         };
         let further = self.heads.iter().filter(is_further).map(|(head, _)| head.block).collect();
         let collector =
-            Collector { catalog, cursor, role, cutoff_ms, further, unreadable: &self.unreadable };
+            Collector { catalog, cursor, role, retention, further, unreadable: &self.unreadable };
         let mut retained = collector.retained(own);
         for base in &retained.bases {
             if catalog.has_all(&base.manifest) {
-                let manifest = self.manifests.get(catalog, base).await?;
+                let manifest = self.finder.manifests.get(catalog, base).await?;
                 retained.blocks.extend(manifest.pieces().chain(&base.manifest).map(|it| it.block));
             }
         }

@@ -1,11 +1,8 @@
-//! The archive as administrators see it: their requests, the diagnosis, and the metrics.
+//! The requests of administrators about the archive.
 
-use anyhow::{Context, ensure};
-use hdds_proto::recovery::{Command, Retain};
+use anyhow::{Context, bail, ensure};
 use om_archive::{Archiver, Blocks, Extent, StreamSummary};
-use om_proto::archive::{Action, Request, Response, Stream};
-use ozone_http::diagnosis::ArchiveState;
-use ozone_metrics::Records;
+use om_proto::archive::{Action, History, Request, Response, Span, Stream};
 
 use super::{Archive, DELETION_WAIT};
 
@@ -21,6 +18,7 @@ impl Archive {
         };
         let served = match Action::try_from(request.action) {
             Ok(Action::Check) => self.check(&mut response).await,
+            Ok(Action::ListPoints) => self.list_points(&mut response).await,
             Ok(Action::Flush) => self.flush().await,
             Ok(Action::Suspend) => self.suspend(),
             Ok(Action::Delete) => {
@@ -52,6 +50,47 @@ impl Archive {
         };
         (response.streams, response.other_services) =
             (streams.iter().map(describe).collect(), other_services);
+        Ok(())
+    }
+
+    async fn list_points(&self, response: &mut Response) -> anyhow::Result<()> {
+        // The command may just have begun a hold, or given up states.
+        self.member.history.announce_now().await?;
+        self.member.history.state_window().await?;
+        let epoch = self.member.history.epoch()?.number;
+        let histories = if let Ok(archiver) = self.enabled() {
+            let (status, now_ms) = (archiver.fresh_status().await?, self.now_ms());
+            response.kept_since_ms = status.points.labelled_since_ms(now_ms);
+            response.summary = self.offer(&status).to_string();
+            let histories = status.points.histories(now_ms);
+            // A release must not take a history that it cannot see for absent.
+            if let Some(hidden) = status.points.hidden_before(epoch)
+                && self.member.history.awaits_release()
+                && !histories.iter().any(|it| self.is_abandoned(it))
+            {
+                bail!("{hidden}");
+            }
+            histories
+        } else {
+            response.summary = self.absence().unwrap_or_default().summary();
+            match self.reader.recovery_points(self.now_ms()).await {
+                // A service that wants no archive does not depend on finding the rest of one.
+                Err(_) if self.member.settings.archive.is_decided => Vec::new(),
+                found => found?,
+            }
+        };
+        let describe = |it: om_archive::History| History {
+            epoch: it.writer.epoch,
+            is_current: it.writer.epoch == epoch,
+            is_abandoned: self.is_abandoned(&it),
+            end_ms: it.end.time_ms,
+            spans: it
+                .spans
+                .iter()
+                .map(|span| Span { from_ms: *span.start(), to_ms: *span.end() })
+                .collect(),
+        };
+        response.histories = histories.into_iter().map(describe).collect();
         Ok(())
     }
 
@@ -101,43 +140,11 @@ impl Archive {
         let blocks = archive.list().await?.blocks.into_iter();
         let blocks: Vec<_> =
             blocks.map(|(block, it)| Extent { block, bytes: it.location.length }).collect();
-        ensure!(!blocks.is_empty(), "the OM service {service} has no archive");
+        let had_retention =
+            service != self.member.settings.service && self.end_retention(service).await?;
+        ensure!(had_retention || !blocks.is_empty(), "the OM service {service} has no archive");
         archive.delete(&blocks).await?;
-        self.member
-            .history
-            .send(Command::Retain(Retain { service: Some(service.to_owned()), window_ms: 0 }))
-            .await?;
         tracing::warn!(service, blocks = blocks.len(), "an administrator has deleted an archive");
         Ok(blocks.len() as u64)
-    }
-
-    /// `None` if this OM does not archive.
-    pub fn state(&self) -> Option<ArchiveState> {
-        let (status, mut state) = (self.status()?, ArchiveState::default());
-        (state.restorable, state.suspended) = (status.is_restorable, status.is_suspended);
-        (state.lag_seconds, state.bytes, state.error) =
-            (status.lag.as_secs(), status.bytes, status.error);
-        state.window_seconds = self.member.settings.archive.policy.window.as_secs();
-        state.oldest_restorable_seconds = status.oldest_ms.map(|ms| ms.div_ceil(1_000));
-        if let Some(unreadable) = status.unreadable {
-            (state.unreadable_blocks, state.unreadable_cause) =
-                (unreadable.count, Some(unreadable.cause));
-        }
-        Some(state)
-    }
-
-    /// Adds the metrics `archive_metrics_*`.
-    pub fn collect(&self, records: &mut Records) {
-        let status = self.status().unwrap_or_default();
-        (records.record("ArchiveMetrics"))
-            .gauge("Enabled", u64::from(self.is_enabled()))
-            .gauge("Restorable", u64::from(status.is_restorable))
-            .gauge("Suspended", u64::from(status.is_suspended))
-            .gauge("LagSeconds", status.lag.as_secs_f64())
-            .gauge("StoredBytes", status.bytes)
-            .gauge("UnreadableBlocks", status.unreadable.map_or(0, |it| it.count))
-            .counter("WrittenBytes", status.written_bytes)
-            .counter("Appends", status.appends)
-            .counter("Checkpoints", status.checkpoints);
     }
 }

@@ -133,7 +133,9 @@ impl om_archive::Member for OwnMember {
             window_dropped_ms: self.history.window_dropped_ms(),
             held_level: (level < FeatureLevel::CURRENT).then(|| level.number()),
         };
-        Role { is_ready, is_current_leader, members: raft.peer_ids(), notes }
+        let epoch_began_ms = self.history.origin().began_ms;
+        let (members, retention_ms) = (raft.peer_ids(), self.history.retention_ms());
+        Role { is_ready, is_current_leader, members, notes, epoch_began_ms, retention_ms }
     }
 
     fn is_follower(&self) -> bool {

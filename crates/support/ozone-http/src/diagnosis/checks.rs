@@ -23,7 +23,7 @@ pub enum Check {
 
 impl Check {
     /// Runs the check and returns a finding if it fails. Does not return while a disk hangs.
-    pub(super) async fn run(&self) -> Option<Finding> {
+    pub async fn run(&self) -> Option<Finding> {
         match self {
             Self::Directory(directory) => {
                 let directory = directory.clone();

@@ -6,6 +6,7 @@
 //! ```
 //! A request repeats both. It names directories and hosts, so it needs authentication, unlike `/health/ready`.
 
+mod archive;
 mod checks;
 mod monitor;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use archive::{ArchiveState, NoArchive};
 pub use checks::Check;
 pub use monitor::{Observation, routes};
 pub use ozone_daemon::release::Release;
@@ -138,36 +140,14 @@ pub struct Diagnosis {
     /// Only from an OM that archives its database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveState>,
+    /// Only from an OM that does not. Earlier releases report neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_archive: Option<NoArchive>,
     /// What the daemon runs. Earlier releases do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
     /// Empty for a healthy daemon.
     pub findings: Vec<Finding>,
-}
-
-/// The archive of an Ozone Manager.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct ArchiveState {
-    /// It has a checkpoint and all changes since, up to the lag.
-    pub restorable: bool,
-    /// Blocks are freed without waiting for it.
-    pub suspended: bool,
-    /// The age of the oldest change that it lacks.
-    pub lag_seconds: u64,
-    /// `ozonide.om.archive.window`.
-    pub window_seconds: u64,
-    /// The oldest time that the stored blocks can restore, in seconds since 1970; `None` without a window.
-    pub oldest_restorable_seconds: Option<u64>,
-    /// The number of blocks that it keeps but cannot read.
-    pub unreadable_blocks: u64,
-    /// Why the first of them cannot be read.
-    pub unreadable_cause: Option<String>,
-    /// Its size on one replica.
-    pub bytes: u64,
-    /// The current failure.
-    pub error: Option<String>,
 }
 
 impl Diagnosis {

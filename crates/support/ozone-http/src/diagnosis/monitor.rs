@@ -37,6 +37,8 @@ pub struct Observation {
     pub cluster_id: Option<String>,
     /// See [`Diagnosis::archive`].
     pub archive: Option<super::ArchiveState>,
+    /// See [`Diagnosis::no_archive`].
+    pub no_archive: Option<super::NoArchive>,
 }
 
 impl Observation {
@@ -48,7 +50,13 @@ impl Observation {
             readiness.conditions.contains(&Condition::NotFinalized).then_some(Kind::NotFinalized),
         ];
         let findings = kinds.into_iter().flatten().map(|kind| Finding::new(kind, ""));
-        Self { findings: findings.collect(), checks, cluster_id: None, archive: None }
+        Self {
+            findings: findings.collect(),
+            checks,
+            cluster_id: None,
+            archive: None,
+            no_archive: None,
+        }
     }
 
     /// Adds a daemon that has not responded for this long.
@@ -68,12 +76,14 @@ where
     let respond = move || {
         let monitor = monitor.clone();
         async move {
-            let Observation { findings, checks, cluster_id, archive } = (monitor.observe)().await;
+            let Observation { findings, checks, cluster_id, archive, no_archive } =
+                (monitor.observe)().await;
             let running = monitor.history.lock().start(checks, CHECK_INTERVAL_MIN);
             let _ = tokio::time::timeout(REQUEST_WAIT, join_all(running)).await;
             let diagnosis = monitor.history.lock().record(findings, time_seconds());
-            let json = serde_json::to_string(&Diagnosis { cluster_id, archive, ..diagnosis })
-                .unwrap_or_default();
+            let json =
+                serde_json::to_string(&Diagnosis { cluster_id, archive, no_archive, ..diagnosis })
+                    .unwrap_or_default();
             typed(StatusCode::OK, "application/json", json + "\n")
         }
     };
@@ -170,6 +180,7 @@ impl History {
             seconds_since_clock_jump,
             cluster_id: None,
             archive: None,
+            no_archive: None,
             release: super::Release::running().cloned(),
             findings,
         }

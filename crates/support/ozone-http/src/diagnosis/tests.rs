@@ -53,6 +53,7 @@ async fn a_lost_directory_is_reported_until_it_is_back_and_the_test_leaves_no_fi
             checks: checks.clone(),
             cluster_id: None,
             archive: None,
+            no_archive: None,
         })
     });
     let [lost] = &findings(&router).await[..] else { panic!("expected one finding") };

@@ -81,7 +81,7 @@ impl World {
             servers.announce();
         }
         self.oracle().expire_pins();
-        fsck::release(&self.admin, &self.cluster.scm_client()).await?;
+        fsck::release(&self.admin, &self.cluster.scm_client(), Default::default()).await?;
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::catalog::Catalog;
 use crate::format::{Base, Extent, Manifest};
 use crate::read::Reader;
 
-pub(super) struct Manifests<'a> {
+pub struct Manifests<'a> {
     reader: &'a Reader,
     by_pieces: BTreeMap<Vec<Extent>, Arc<Manifest>>,
 }

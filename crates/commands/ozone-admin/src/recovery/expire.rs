@@ -1,0 +1,154 @@
+//! `ozone admin recovery expire`, and `unprotect`, its entry from earlier releases.
+
+use clap::Args;
+use hdds_proto::recovery::{Command, Expire, Response, Unprotect};
+use indicatif::HumanBytes;
+use om_proto::archive::History;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+
+use super::status::{newest_backups, summary};
+use super::{Consent, OM_TIMEOUT, ask_current_scm, ask_scm, points, time};
+use crate::fsck::Target;
+
+/// SCM takes any time in the future for its present one.
+const NOW: u64 = u64::MAX;
+
+#[derive(Args, Debug)]
+pub(super) struct ExpireArgs {
+    /// Give up the states before this time, such as "6h ago", "2027-01-31 14:05:00" (local time) or now
+    #[arg(long, value_name = "TIME", value_parser = before)]
+    before: u64,
+    /// Also give up the backups before that time that have a protection of their own
+    #[arg(long)]
+    backups: bool,
+    /// Only list what would be given up
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    target: Target,
+}
+
+fn before(text: &str) -> Result<u64, &'static str> {
+    if text == "now" { Ok(NOW) } else { ozone_cli::time::parse(text) }
+}
+
+pub(super) fn run(session: &Session, args: &ExpireArgs) -> Result<(), Failure> {
+    let target = &args.target;
+    let expire =
+        Expire { before_ms: args.before, includes_backups: args.backups, protection: None };
+    let present = ask_scm(session, target, None)?;
+    if args.before != NOW && args.before > present.now_ms {
+        return Err(Failure::new(format!(
+            "--before {} is in the future; check its time zone",
+            time(args.before)
+        )));
+    }
+    let preview = ask_current_scm(session, target, Command::Preview(expire))?;
+    let losses = losses(session, target, &present, &preview);
+    let nothing =
+        losses.is_empty().then(|| "This gives up no state that can be restored".to_owned());
+    session.print(&nothing.unwrap_or_else(|| losses.join("\n")))?;
+    session.print(&space(&present, &preview))?;
+    if args.dry_run {
+        return Ok(());
+    }
+    if !losses.is_empty() {
+        args.consent.require()?;
+    }
+    let done = ask_current_scm(session, target, Command::Expire(expire))?;
+    session.print(&format!("Expired the states before {}", time(done.state.window_dropped_ms)))?;
+    session.print(&summary(&points(session, target, OM_TIMEOUT)))
+}
+
+pub(super) fn unprotect(
+    session: &Session,
+    protection: Option<u64>,
+    consent: &Consent,
+    target: &Target,
+) -> Result<(), Failure> {
+    let unprotect = Unprotect { protection };
+    let present = ask_scm(session, target, None)?;
+    let preview = ask_scm(session, target, Some(Command::Preview(unprotect.into())))?;
+    consent.confirm(&losses(session, target, &present, &preview))?;
+    ask_scm(session, target, Some(Command::Unprotect(unprotect)))?;
+    if protection.is_none() {
+        // SCM has forgotten the retention time. The leader states it again with this request, or else when it starts.
+        drop(points(session, target, OM_TIMEOUT));
+    }
+    session.print(
+        &protection
+            .map_or("Dropped all protections".to_owned(), |id| format!("Dropped protection {id}")),
+    )
+}
+
+/// A line for each recovery point that the present state has, and the preview lacks.
+fn losses(
+    session: &Session,
+    target: &Target,
+    present: &Response,
+    preview: &Response,
+) -> Vec<String> {
+    let (before_ms, mut lost) = (preview.state.window_dropped_ms, Vec::new());
+    if before_ms > present.state.window_dropped_ms {
+        match points(session, target, OM_TIMEOUT) {
+            Ok(points) => {
+                lost.extend(
+                    points
+                        .histories
+                        .iter()
+                        .rev()
+                        .flat_map(|it| lost_states(it, before_ms, points.is_enabled)),
+                );
+            }
+            Err(_) => lost.push(format!("all states of the archive before {}", time(before_ms))),
+        }
+        let kept = present
+            .kept
+            .iter()
+            .flat_map(|it| it.spans.iter().map(|span| span.from_ms).chain([it.since_ms]));
+        if let Some(kept_ms) = kept.min().filter(|ms| *ms < before_ms.min(present.now_ms))
+            && newest_backups(&present.state).any(|(_, it)| it.taken_ms >= kept_ms)
+        {
+            lost.push(format!(
+                "the deleted data of any backup without a protection from {} to {}",
+                time(kept_ms),
+                time(before_ms)
+            ));
+        }
+    }
+    let backups = present.state.protections.iter().filter(|it| it.is_backup());
+    let dropped =
+        backups.filter(|it| preview.state.protections.iter().all(|kept| kept.id != it.id));
+    lost.extend(dropped.map(|it| {
+        format!("the deleted data of the backup of {} in {}", time(it.since_ms), it.directory)
+    }));
+    lost.into_iter().map(|what| format!("This gives up {what}")).collect()
+}
+
+fn lost_states(history: &History, before_ms: u64, is_archiving: bool) -> Vec<String> {
+    let spans = history.spans.iter().filter(|span| span.from_ms < before_ms);
+    let spans = spans.map(|span| {
+        format!("the states from {} to {}", time(span.from_ms), time(span.to_ms.min(before_ms)))
+    });
+    let goes_on = history.is_current && is_archiving || history.end_ms >= before_ms;
+    spans
+        .chain((!goes_on).then(|| format!("the history that ended at {}", time(history.end_ms))))
+        .collect()
+}
+
+fn space(present: &Response, preview: &Response) -> String {
+    let freed = HumanBytes(present.protected_bytes.saturating_sub(preview.protected_bytes));
+    let when =
+        if present.state.holds.is_empty() { "" } else { " after `ozone admin recovery release`" };
+    let kept = match preview.state.protections.iter().filter(|it| it.is_backup()).count() {
+        0 => "later states".to_owned(),
+        count => format!("later states and {count} protected backups (see --backups)"),
+    };
+    format!(
+        "It frees {freed} of deleted data on all replicas{when}; {} stay for {kept}",
+        HumanBytes(preview.protected_bytes)
+    )
+}

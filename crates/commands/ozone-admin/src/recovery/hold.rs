@@ -1,0 +1,89 @@
+//! `ozone admin recovery hold` and `release`.
+
+use std::time::Duration;
+
+use fsck::FsckError;
+use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Keep, RequestHold, Response};
+use om_proto::archive;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+
+use super::status::summary;
+use super::{Consent, OM_TIMEOUT, ask_current_scm, points, send, time};
+use crate::fsck::{Target, failure};
+
+/// How long a release waits for the comparison with the archive. The Ozone Manager may still be starting.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) fn begin(session: &Session, target: &Target) -> Result<(), Failure> {
+    ask_current_scm(session, target, Command::Hold(RequestHold {}))?;
+    session.print("Deletions are on hold until `ozone admin recovery release`")?;
+    session.print(&summary(&points(session, target, OM_TIMEOUT)))
+}
+
+pub(super) fn release(
+    session: &Session,
+    consent: &Consent,
+    target: &Target,
+) -> Result<(), Failure> {
+    let held = session.block_on(send(&target.connect(session, None)?.1, None))?;
+    let (keep, notes) = match held.filter(|it| !it.state.holds.is_empty()) {
+        Some(held) => consequences(&held, points(session, target, COMPARISON_TIMEOUT)),
+        None => Default::default(),
+    };
+    consent.confirm(&notes)?;
+    let (client, scm, _) = target.connect(session, None)?;
+    let released = session.block_on_transfer(async {
+        fsck::release(&client, &scm, keep).await.map_err(|error| match error {
+            FsckError::Scm(error) => crate::scm::failed(error),
+            error => failure(error),
+        })
+    })?;
+    let hold = if released.was_on_hold { "Released the hold" } else { "There was no hold" };
+    session.print(&match released.kept_blocks {
+        Some(blocks) => format!("{hold}; cancelled the deletion of {blocks} blocks that keys refer to"),
+        None => format!(
+            "{hold} on the leading Ozone Manager. This SCM cannot cancel queued deletions; repeat this command after a failover"
+        ),
+    })
+}
+
+/// What must stay after the hold, and what the operator must know before it ends.
+fn consequences(
+    held: &Response,
+    points: Result<archive::Response, Failure>,
+) -> (Keep, Vec<String>) {
+    let is_restored = held.state.holds.iter().any(|hold| hold.epoch.is_some());
+    let kept_since_ms = points.as_ref().ok().and_then(|it| it.kept_since_ms);
+    let newer = match &points {
+        Ok(points) => (points.histories.iter().find(|it| it.is_abandoned)).map(|it| {
+            format!(
+                "The archive has a newer state than the restored one, with changes up to {}",
+                time(it.end_ms)
+            )
+        }),
+        Err(error) => Some(format!(
+            "Failed to check whether the archive has a newer state than the restored one: {error}"
+        )),
+    };
+    if let Some(newer) = newer.filter(|_| is_restored) {
+        let stays = format!(
+            "That history stays until {}. To return to it, stop the Ozone Managers and run `ozone repair restore --dry-run`",
+            time(held.now_ms.saturating_add(ABANDONED_HISTORY_MS))
+        );
+        return (Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms }, vec![newer, stays]);
+    }
+    // A hold after a restore is a step of that procedure. One on request was meant to keep these states.
+    let requested =
+        held.state.holds.iter().find(|hold| hold.is_requested).and_then(|hold| hold.from_ms);
+    let expired =
+        requested.zip(held.kept.as_ref()).filter(|(from_ms, kept)| *from_ms < kept.since_ms);
+    let note = expired.map(|(from_ms, kept)| {
+        format!(
+            "This gives up the states from {} to {} that only the hold has kept",
+            time(from_ms),
+            time(kept.since_ms)
+        )
+    });
+    (Keep { duration_ms: 0, kept_since_ms }, Vec::from_iter(note))
+}

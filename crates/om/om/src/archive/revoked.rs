@@ -1,0 +1,144 @@
+//! Finds in the archive what was revoked after a state, and keeps that in force when the state is restored.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use futures_util::future::LocalBoxFuture;
+use om_core::command::revocations::Revocations;
+use om_core::{Applied, TableCache, epoch, tables};
+use ozone_config::Configuration;
+use ozone_daemon::recovery::{Backup, Repair};
+use ozone_db::Durability;
+
+use super::fetch::{ArchiveQuery, Archived, Connection};
+use crate::database;
+use crate::recovery::linked;
+use crate::settings::Settings;
+
+/// A state that is about to be restored.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum Restored<'a> {
+    /// That of this member.
+    Local,
+    /// That of a backup.
+    Backup(&'a Backup),
+    /// One from the archive.
+    Archived(&'a Archived),
+}
+
+/// The revocations that a state lacks.
+#[derive(Debug, Default)]
+pub struct Revoked {
+    found: Revocations,
+    /// Why there may be more.
+    failure: Option<anyhow::Error>,
+    /// Only lists them, so that the restore undoes them.
+    pub are_undone: bool,
+}
+
+impl Revoked {
+    /// Finds as many as it can: no failure here may prevent a restore.
+    pub fn after<'a>(
+        conf: &'a Configuration,
+        query: &'a ArchiveQuery,
+        state: Restored<'a>,
+    ) -> LocalBoxFuture<'a, Self> {
+        Box::pin(async move {
+            let mut found = Revocations::default();
+            let searching = async {
+                match state {
+                    Restored::Local => {
+                        search(conf, query, &Settings::read(conf)?.directory, None, &mut found)
+                            .await
+                    }
+                    Restored::Backup(backup) => {
+                        search(conf, query, linked(backup)?.path(), None, &mut found).await
+                    }
+                    Restored::Archived(it) => {
+                        // It occupies the usual place for downloads.
+                        let directory = &it.fetched.directory;
+                        search(conf, query, directory, Some(directory), &mut found).await
+                    }
+                }
+            };
+            let failure = searching.await.err();
+            Self { found, failure, are_undone: false }
+        })
+    }
+
+    /// Adds them to the restored tables, unless they are to be undone. Returns a line for each.
+    pub(crate) fn apply(&self, restored: &TableCache) -> anyhow::Result<Vec<String>> {
+        let planned = self.found.plan(restored);
+        if self.are_undone {
+            return Ok(planned.map_or_else(
+                |error| vec![format!("failed to list them: {error}")],
+                |it| Vec::from_iter(it.0),
+            ));
+        }
+        let (lines, batch) = planned.context(
+            "failed to keep later revocations in force; --undo-revocations restores without them",
+        )?;
+        restored.store().write(batch, Durability::Synced)?;
+        Ok(Vec::from_iter(lines))
+    }
+
+    /// Prints what [`Self::apply`] has returned. `revoked` is absent if the archive was not searched.
+    pub(crate) fn report(revoked: Option<&Self>, lines: &[String], repair: &mut Repair<'_>) {
+        const VALID: &str = "Access keys and permissions that were revoked since may be valid again: revoke them once more.";
+        if !lines.is_empty() {
+            repair.note(match revoked.is_some_and(|it| it.are_undone) {
+                true => "These later revocations are undone:",
+                false => "These later revocations stay in force; to undo them, repeat the restore with --undo-revocations:",
+            });
+        }
+        // Users choose the names.
+        lines.iter().for_each(|line| repair.note(&format!("  {}", line.escape_debug())));
+        match revoked.map(|it| &it.failure) {
+            None if !repair.is_dry_run() => repair.note(VALID),
+            Some(Some(error)) => repair.note(&format!(
+                "Warning: failed to find all later revocations: {error:#}. {VALID}"
+            )),
+            _ => {}
+        }
+    }
+}
+
+/// `directory` has the restored `om.db`. If the log does not reach back to it, the last state of its epoch is fetched to `downloads`.
+async fn search(
+    conf: &Configuration,
+    query: &ArchiveQuery,
+    directory: &Path,
+    downloads: Option<&Path>,
+    found: &mut Revocations,
+) -> anyhow::Result<()> {
+    let (connection, store) =
+        (Connection::open(conf, query).await?, database::look(&database::path(directory))?);
+    let (own, index) =
+        (epoch::read(&store, "")?.number, Applied::in_store(&store)?.map_or(0, |at| at.index));
+    let observe = &mut |epoch, batch| found.observe(&store, epoch, batch);
+    let mut incomplete = connection.reader.later_changes(own, index, &tables::ALL, observe).await?;
+    if incomplete.remove(&own) {
+        let last = ArchiveQuery {
+            at_ms: None,
+            epoch: Some(own),
+            stream: None,
+            force: true,
+            patience: Duration::ZERO,
+            directory: downloads.map(Path::to_owned),
+            ..query.clone()
+        };
+        let last = Archived::fetch(conf, &last, &|_| ()).await?;
+        if last.fetched.end.index > index {
+            found.observe_state(
+                &store,
+                own,
+                &database::look(&database::path(&last.fetched.directory))?,
+            )?;
+        }
+        last.remove()?;
+    }
+    ensure!(incomplete.is_empty(), "the archive no longer has all changes of a later history");
+    Ok(())
+}

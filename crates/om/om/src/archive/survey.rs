@@ -1,0 +1,73 @@
+//! Asks SCM and the datanodes what is left of a service whose Ozone Managers are stopped.
+
+use std::path::PathBuf;
+
+use futures_util::future::LocalBoxFuture;
+use hdds_client::archive::Locations;
+use hdds_proto::recovery::{METHOD, Request, Response};
+use om_archive::{Fetched, History, Progress};
+use ozone_config::Configuration;
+
+use super::fetch::{ArchiveQuery, Archived, Connection};
+use crate::ids::now_ms;
+
+/// The states of a service that do not depend on its members.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Survey {
+    /// That of SCM.
+    pub cluster_id: String,
+    /// The host names of the datanodes that send heartbeats.
+    pub datanodes: Vec<String>,
+    /// Those of the archive, the highest epoch first.
+    pub histories: Vec<History>,
+    /// The state that the query selects, with its doubts among the warnings.
+    pub selected: anyhow::Result<Fetched>,
+    /// The directories of the backups that SCM remembers. They may be on other machines.
+    pub backups: Vec<PathBuf>,
+}
+
+impl Survey {
+    /// Waits for datanodes as a fetch does, but downloads and changes nothing.
+    ///
+    /// # Errors
+    /// SCM failed, or belongs to another cluster.
+    pub fn take<'a>(
+        conf: &'a Configuration,
+        query: &'a ArchiveQuery,
+        report: &'a dyn Fn(Progress<'_>),
+    ) -> LocalBoxFuture<'a, anyhow::Result<Self>> {
+        Box::pin(async move {
+            let Connection { scm, reader, cluster_id, .. } = &Connection::open(conf, query).await?;
+            let trial = ArchiveQuery {
+                force: true,
+                is_dry_run: true,
+                describes_containers: false,
+                ..query.clone()
+            };
+            let selected = Archived::fetch(conf, &trial, report).await.map(|it| it.fetched);
+            let registered =
+                Locations::query(scm).await?.unwrap_or_default().datanodes.into_values();
+            let mut datanodes: Vec<_> =
+                registered.filter(|it| it.is_alive).map(|it| it.node.host).collect();
+            datanodes.sort();
+            let response =
+                scm.call_extension::<Response>(METHOD, &Request { command: None }).await?;
+            let state = response.unwrap_or_default().state;
+            let newest =
+                state.services.into_iter().filter_map(|it| Some(it.newest_backup?.directory));
+            let protected =
+                state.protections.into_iter().filter(|it| !it.is_window && it.from_ms.is_none());
+            Ok(Self {
+                cluster_id: cluster_id.clone(),
+                datanodes,
+                histories: reader.recovery_points(now_ms()).await?,
+                selected,
+                backups: newest
+                    .chain(protected.map(|it| it.directory))
+                    .map(PathBuf::from)
+                    .collect(),
+            })
+        })
+    }
+}

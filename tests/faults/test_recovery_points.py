@@ -1,0 +1,238 @@
+"""What can be restored is reported, and no step gives it up unasked (docs/recover/retention.md)."""
+
+import re
+import shutil
+import time
+
+import pytest
+
+from tests.faults.test_archive import moment
+from tests.harness.archives import await_complete
+from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site, write_site
+from tests.harness.operated import SECURE
+from tests.harness.restorable import ONE, Restorable, restorable
+from tests.harness.settings import NO_ARCHIVE
+
+pytestmark = pytest.mark.virtual
+RETENTION, WINDOW = "ozonide.recovery.retention", "ozonide.om.archive.window"
+FROM_ARCHIVE = ("repair", "restore", "--from-datanodes", "--om")
+
+
+def restart(cluster: Restorable, settings: dict[str, object]) -> None:
+    cluster.configure("om1", settings)
+    cluster.down("om1")
+    cluster.up("om1")
+    cluster.names()
+
+
+def free_everything_unprotected(cluster: Restorable) -> None:
+    time.sleep(20)
+    cluster.admin.close_containers(with_archive=True)
+    cluster.let_deletions_run()
+
+
+def restore(cluster: Restorable, *options: object) -> None:
+    cluster.down("om1")
+    cluster.offline("om1", *FROM_ARCHIVE, *options)
+    cluster.up("om1")
+
+
+def address(cluster: Restorable, datanode: str) -> str:
+    return f"{cluster.host(datanode)}:{read_site(cluster.root / 'conf' / datanode)['hdds.container.ipc.port']}"
+
+
+def oldest_offered(cluster: Restorable) -> str:
+    def offer() -> list[str]:
+        return re.findall(r"^Recovery +can restore from (.*? UTC)", cluster.admin.attempt("admin", "status").stdout, re.MULTILINE)
+
+    return cluster.until("status offers a span", offer, cluster.status, seconds=30)[0]
+
+
+@pytest.mark.parametrize("is_lost_again", [False, True])
+def test_a_release_names_a_newer_state_and_keeps_it_with_its_data(clusters: Clusters, is_lost_again: bool) -> None:
+    """A backup is restored while SCM is down. After the release, deletions and a reclaim, the operator returns to the archive's state."""
+    cluster = restorable(clusters)
+    keys = {"saved": cluster.put("saved", 100_000)}
+    backup = cluster.back_up("backup")
+    keys["newer"] = cluster.put("newer", 100_000)
+    cluster.await_archive()
+    cluster.crash("om1", "scm1")
+    shutil.rmtree(cluster.root / "data/om1")
+    cluster.offline("om1", "repair", "restore", backup, "--om")
+    cluster.up("scm1", "om1")
+    cluster.await_hold()
+    await_complete(cluster)
+    if is_lost_again:
+        (epoch,) = set(re.findall(r"epoch (\d\d+)", cluster.admin.run("admin", "archive", "status")))
+        restore(cluster, "--epoch", epoch, "--force")
+        cluster.await_hold()
+    released = cluster.admin.attempt("admin", "recovery", "release")
+    cluster.delete("saved")
+    cluster.close_containers()
+    cluster.fsck("--reclaim")
+    free_everything_unprotected(cluster)
+    listed = cluster.admin.run("admin", "recovery", "status")
+    restore(cluster, "--epoch", 0)
+    cluster.verify(keys)
+    assert released.returncode == 0 and "The archive has a newer state" in released.stderr, released
+    assert "An abandoned history" in listed, listed
+
+
+def test_a_release_finds_the_newer_state_on_datanodes_that_were_absent_at_the_restore(clusters: Clusters) -> None:
+    cluster = clusters.add(Restorable(clusters.options, 6, {}))
+    old, new = cluster.datanodes[:3], cluster.datanodes[3:]
+    cluster.begin(3)
+    await_complete(cluster)
+    cluster.up(*new)
+    cluster.await_registration(*new)
+    cluster.admin.run("admin", "datanode", "decommission", *(address(cluster, name) for name in old))
+    cluster.until("the old containers are closed", lambda: cluster.admin.containers(with_archive=True)[1] == "CLOSED")
+    keys = {"newer": cluster.put("newer", 1_000)}
+    cluster.await_archive()
+    cluster.crash(*new)
+    restore(cluster, "--force")
+    assert not cluster.names(), "the old datanodes had the last change"
+    cluster.up(*new)
+    cluster.await_hold()
+    await_complete(cluster)
+    assert "The archive has a newer state" in cluster.admin.attempt("admin", "recovery", "release").stderr
+    assert "a restore has abandoned the changes" in cluster.status()["recoveryPoints"]
+    restore(cluster, "--epoch", 0)
+    cluster.verify(keys)
+
+
+def test_securing_a_cluster_and_rotating_its_key_keep_the_archive_and_its_earlier_states(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings={WINDOW: "24h"})
+    await_complete(cluster)
+    keys = {"open": cluster.put("open", 1_000)}
+    before = moment()
+    cluster.admin.run("keys", "new", key_file := cluster.root / "cluster.keys")
+    cluster.down(*(daemons := [*reversed(cluster.managers), *cluster.datanodes]))
+    cluster.configure_all(SECURE | {"ozonide.security.key.file": key_file, "ozonide.login.principal": "admin"})
+    cluster.up(*daemons)
+    keys["very-secret-name"] = cluster.put("very-secret-name", 1_000)
+    assert cluster.status()["archive"], "the archive is off"
+    cluster.until("the archive is complete", lambda: cluster.status()["archive"]["restorable"])
+    cluster.offline("om1", "admin", "recovery", "test")
+    assert not any(b"very-secret" in file.read_bytes() for file in cluster.stored_files()), "a name is stored in the clear"
+    secured = moment()
+    cluster.delete(*keys)
+    cluster.admin.run("keys", "new", new := cluster.root / "new.keys")
+    for lines in (new.read_text() + key_file.read_text(), new.read_text()):
+        cluster.down(*daemons)
+        key_file.write_text(lines)
+        cluster.up(*daemons)
+        cluster.await_clean_status()
+        await_complete(cluster)
+    assert oldest_offered(cluster)[:19] <= before.replace("T", " ")[:19]
+    cluster.offline("om1", *FROM_ARCHIVE, "--at", before, "--dry-run")
+    restore(cluster, "--at", secured)
+    cluster.verify(keys)
+
+
+def test_an_absent_archive_is_a_problem_unless_it_is_turned_off(clusters: Clusters) -> None:
+    """Without its mark, the OM is like one that was upgraded or migrated."""
+    cluster = restorable(clusters)
+    (version,) = (cluster.root / "data/om1").glob("om/current/VERSION")
+    version.write_text(re.sub(r"ozonideArchivesByDefault.*\n", "", version.read_text()))
+    for settings, expected in (({}, ["WARNING"]), ({WINDOW: "24h"}, ["CRITICAL"]), (NO_ARCHIVE, [])):
+        restart(cluster, settings)
+        assert [it["severity"] for it in cluster.status()["problems"] if it["subject"] == "archive"] == expected
+        assert "\nRecovery        cannot restore from the datanodes: " in cluster.admin.attempt("admin", "status").stdout
+        assert cluster.om_metric("archive_metrics_cannot_restore") == len(expected)
+
+
+def test_freeing_the_retained_data_needs_consent_and_spares_protected_backups(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings={WINDOW: "24h"})
+    cluster.put("saved", 300_000)
+    backup = cluster.back_up("backup", "--protect", "7d")
+    cluster.delete("saved")
+    cluster.until("SCM keeps the block", lambda: cluster.status()["storage"]["recovery"]["protectedBytes"])
+    expire = ("admin", "recovery", "expire", "--before", "now")
+    asked = cluster.admin.attempt(*expire, "--backups")
+    assert asked.returncode and all(it in asked.stdout for it in ("gives up the states from", str(backup), "frees 878.91 KiB")), asked
+    oldest = oldest_offered(cluster)
+    assert str(backup) not in cluster.admin.run(*expire, "--force")
+    cluster.let_deletions_run()
+    assert oldest_offered(cluster) > oldest
+    cluster.admin.run("admin", "recovery", "test", backup)
+    scripted = cluster.admin.attempt("admin", "recovery", "unprotect", "--all")
+    assert scripted.stdout == "Dropped all protections\n" and str(backup) in scripted.stderr, scripted
+
+
+def test_a_shorter_retention_time_leaves_the_earlier_states_their_time(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings={WINDOW: "24h"})
+    await_complete(cluster)
+    keys = {name: cluster.put(name, 300_000) for name in ("early", "late")}
+    before = moment()
+    cluster.delete("early")
+    restart(cluster, {WINDOW: "1s"})
+    cluster.delete("late")
+    free_everything_unprotected(cluster)
+    restore(cluster, "--at", before)
+    cluster.verify(keys)
+
+
+def test_a_backup_within_the_retention_time_is_whole_also_without_an_archive(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings=NO_ARCHIVE | {RETENTION: "24h"})
+    cluster.put("saved", 300_000)
+    backup = cluster.back_up("backup")
+    cluster.delete("saved")
+    cluster.let_deletions_run()
+    cluster.admin.run("admin", "backup", backup, "--test")
+
+
+def test_a_hold_after_a_mistake_keeps_the_state_before_it_without_a_retention_time(clusters: Clusters) -> None:
+    cluster = restorable(clusters)
+    await_complete(cluster)
+    keys = {"key": cluster.put("key", 300_000)}
+    before = moment()
+    cluster.delete(*keys)
+    time.sleep(10)
+    assert "can restore from" in cluster.admin.run("admin", "recovery", "hold")
+    cluster.down("scm1")
+    cluster.up("scm1")
+    cluster.await_hold()
+    free_everything_unprotected(cluster)
+    restore(cluster, "--at", before)
+    cluster.release()
+    cluster.verify(keys)
+    cluster.await_clean_status()
+
+
+def test_a_service_that_gets_an_id_takes_over_its_archive_and_its_retention_time(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings={WINDOW: "24h"})
+    await_complete(cluster)
+    keys = {"key": cluster.put("key", 300_000)}
+    before = moment()
+    cluster.delete(*keys)
+    site = read_site(conf := cluster.root / "conf/om1")
+    own = {f"ozone.om.{key}.named.om1": site.pop(f"ozone.om.{key}") for key in ("address", "http-address", "grpc.port", "ratis.port")}
+    write_site(conf, site | own | {"ozone.om.service.ids": "named", "ozone.om.nodes.named": "om1", "ozone.om.node.id": "om1"})
+    restart(cluster, {WINDOW: "1m"})
+    time.sleep(90)
+    assert re.findall(r"window of the archive of (\w+)", cluster.admin.run("admin", "recovery", "status")) == ["named"]
+    cluster.offline("om1", *FROM_ARCHIVE, "--at", oldest_offered(cluster), "--dry-run")
+    restore(cluster, "--at", before)
+    cluster.verify(keys)
+    cluster.release()
+    cluster.admin.run("admin", "recovery", "expire", "--before", "now", "--force")
+    free_everything_unprotected(cluster)
+    assert "omServiceIdDefault/" not in cluster.admin.run("admin", "archive", "status")
+
+
+def test_a_decommissioning_that_only_the_archive_prevents_says_so_and_works_without_it(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings={"ozone.server.default.replication": "ONE", "ozone.server.default.replication.type": "RATIS"})
+    cluster.put("key", 1_000, ONE)
+    await_complete(cluster)
+    done = cluster.admin.attempt("admin", "datanode", "decommission", address(cluster, "dn3"))
+    assert done.returncode and "Only the archive" in done.stdout + done.stderr, done
+    restart(cluster, NO_ARCHIVE)
+    cluster.admin.run("admin", "recovery", "expire", "--before", "now", "--force")
+    cluster.admin.run("admin", "datanode", "decommission", "--force", address(cluster, "dn3"))
+    for _ in range(30):
+        time.sleep(60)
+        if "DECOMMISSIONED" in cluster.admin.run("admin", "datanode", "list"):
+            return
+    pytest.fail(f"the archive still takes three datanodes: {cluster.admin.containers(with_archive=True)}")

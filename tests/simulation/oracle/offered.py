@@ -1,0 +1,55 @@
+"""The times that `ozone admin status` offers for a restore. One leaves only by expiry, by consent, or by a loss that `status` reports."""
+
+import dataclasses
+
+from tests.simulation.clients.admin import Json
+from tests.simulation.oracle.restored import State
+from tests.simulation.outcomes import Violation
+
+# A span is rounded to whole seconds, and clocks differ a little.
+MARGIN_SECONDS = 3
+
+
+@dataclasses.dataclass
+class Moment:
+    # In seconds since 1970, and by `time.monotonic()`.
+    time: float
+    monotonic: float
+    keys: State
+    # The retention time that was set then, and the shortest since.
+    retention: float
+    shortest: float
+    # Since `status` has offered it, unless it was given up.
+    is_promised: bool = False
+
+
+class Offers:
+    def __init__(self) -> None:
+        self.moments: list[Moment] = []
+
+    def among(self, report: Json) -> list[Moment]:
+        spans = (report.get("archive") or {}).get("restorableSpans", [])
+        return [it for it in self.moments if any(first <= it.time <= last for first, last in spans)]
+
+    def check(self, report: Json, now: float) -> None:
+        """A report with a problem may offer less, but the next without one must offer everything again."""
+        offered = self.among(report)
+        for it in self.moments:
+            if it in offered:
+                it.is_promised = True
+            elif it.is_promised and not report["problems"] and now + MARGIN_SECONDS < it.time + it.retention:
+                details = f"{it.time:.0f}, {now - it.time:.0f} s ago, is not within {report['archive']}"
+                raise Violation("truth: a recovery point is lost without notice", details)
+
+    def set_retention(self, seconds: float) -> None:
+        for it in self.moments:
+            it.shortest = min(it.shortest, seconds)
+
+    def give_up(self, before: float) -> None:
+        """Those that are still offered must still have their bytes."""
+        for it in self.moments:
+            it.retention = 0 if it.time < before + MARGIN_SECONDS else it.retention
+
+    def forget_former_retention(self) -> None:
+        for it in self.moments:
+            it.retention = min(it.retention, it.shortest)
