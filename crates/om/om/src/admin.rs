@@ -18,8 +18,8 @@ use prost::Message;
 
 use crate::archive::{ARCHIVED_INDEX, Archive};
 use crate::compaction::Compactions;
-use crate::ha::change::Membership;
-use crate::ha::feature_level::review;
+use crate::ha::change::{Membership, with_own_level};
+use crate::ha::feature_level::lowering;
 use crate::reference_scan::ReferenceScans;
 use crate::security::AccessControl;
 use crate::service::Context;
@@ -106,7 +106,7 @@ impl Protocol for OmAdminProtocol {
         self.access.resolve_groups(&context.user).await;
         let unsupported = || Some(format!("{method} is not supported by this Ozone Manager"));
         Ok(match method {
-            "getOMConfiguration" => encode(&self.membership.configuration()),
+            "getOMConfiguration" => with_own_level(&self.membership.configuration()).into(),
             "decommission" => {
                 if let Err(rejection) =
                     self.access.check_admin(&context, "decommission an Ozone Manager")
@@ -138,7 +138,7 @@ impl Protocol for OmAdminProtocol {
                     true => {
                         Some("An Ozone Manager restored with --inspect is read-only".to_owned())
                     }
-                    false => review::lower(&self.membership, level).await?.err(),
+                    false => lowering::lower(&self.membership, level).await?.err(),
                 };
                 tracing::info!(
                     level,

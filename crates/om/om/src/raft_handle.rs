@@ -149,7 +149,7 @@ impl RaftHandle {
         }
     }
 
-    /// Whether background services may write: this OM is the ready leader, has a level that all members apply, and is not
+    /// Whether background services may write: this OM is the ready leader, knows the feature level, and is not
     /// prepared for an upgrade.
     pub fn accepts_writes(&self) -> bool {
         self.check_leader().is_ok()

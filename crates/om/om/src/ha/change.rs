@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
-use super::feature_level::review;
+use super::feature_level::{lowering, review};
 use super::{Member, member, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::raft_handle::RaftHandle;
@@ -137,7 +137,7 @@ impl Membership {
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
         tracing::info!(node = request.node_id, ?role, "adding an Ozone Manager to the Raft group");
         let release = newcomer.feature_level.map(FeatureLevel::from_number);
-        let done = match review::admit(self, &request.node_id, release).await {
+        let done = match lowering::admit(self, &request.node_id, release).await {
             Ok(()) => {
                 let done = self.raft.server.set_configuration(self.raft.group, voters, listeners);
                 done.await.map_err(|error| error.to_string())
@@ -197,6 +197,14 @@ impl Membership {
         done.map_err(|message| OmError::new(Status::InternalError, message))
     }
 
+    /// The highest feature level that `node` states at its RPC port. Java Ozone and older releases state none.
+    pub(super) async fn stated_level(&self, node: &str) -> anyhow::Result<Option<FeatureLevel>> {
+        let member = self.members().into_iter().find(|member| member.node == node);
+        let (member, rpc) = (member.context("the service does not list it")?, client(&self.conf)?);
+        let response = call(&rpc, &member, ADMIN, "getOMConfiguration", Vec::new()).await?;
+        Ok(Newcomer::decode(response)?.feature_level.map(FeatureLevel::from_number))
+    }
+
     /// The members as this process knows them, and as the configuration says by now.
     pub(crate) fn configuration(&self) -> OmConfigurationResponse {
         let reloaded = self.conf.reloaded().map_err(anyhow::Error::from).and_then(|conf| {
@@ -247,7 +255,6 @@ fn active(member: &Member) -> OmNodeInfo {
 /// The client with which a new OM asks to join the Raft group of its service.
 pub(crate) struct Bootstrapper<'a> {
     conf: &'a Configuration,
-    user: String,
     own: &'a Member,
     others: Vec<&'a Member>,
 }
@@ -259,7 +266,7 @@ impl<'a> Bootstrapper<'a> {
         let (own, others): (Vec<&Member>, Vec<&Member>) =
             settings.members.iter().partition(|member| member.node == settings.node);
         let own = own.into_iter().next().context("the service does not list this node")?;
-        Ok(Self { conf, user: crate::users::process_user(), own, others })
+        Ok(Self { conf, own, others })
     }
 
     /// Checks that every other member that runs has this one in its configuration: it could not get a checkpoint from
@@ -268,7 +275,7 @@ impl<'a> Bootstrapper<'a> {
     /// # Errors
     /// One does not, or none responds.
     pub async fn check(&self) -> anyhow::Result<()> {
-        let rpc = self.client()?;
+        let rpc = client(self.conf)?;
         let mut unreachable = 0;
         for member in &self.others {
             let answer = match call(&rpc, member, ADMIN, "getOMConfiguration", Vec::new()).await {
@@ -306,15 +313,14 @@ impl<'a> Bootstrapper<'a> {
     /// # Errors
     /// The leader rejects the request, or is not found.
     pub async fn join(&self, pages: &PageClient) -> anyhow::Result<()> {
-        let rpc = self.client()?;
+        let rpc = client(self.conf)?;
         let request = BootstrapOmRequest {
             node_id: self.own.node.clone(),
             host_address: self.own.rpc.host.clone(),
             ratis_port: self.own.ratis_port.into(),
             is_listener: Some(self.own.is_listener),
         };
-        let newcomer = Newcomer { feature_level: Some(FeatureLevel::CURRENT.number()) };
-        let request = [request.encode_to_vec(), newcomer.encode_to_vec()].concat();
+        let request = with_own_level(&request);
         let mut last = None;
         for _ in 0..JOIN_TRIES {
             for member in &self.others {
@@ -349,10 +355,16 @@ impl<'a> Bootstrapper<'a> {
             None => bail!("ozone.om.nodes.<service> lists no other node to join"),
         }
     }
+}
 
-    fn client(&self) -> anyhow::Result<RpcClient> {
-        Ok(RpcClient::new(ClientSettings::read(self.conf)?, &*self.user))
-    }
+/// Encodes `message`, and appends the highest feature level of this release.
+pub(crate) fn with_own_level(message: &impl Message) -> Vec<u8> {
+    let own = Newcomer { feature_level: Some(FeatureLevel::CURRENT.number()) };
+    [message.encode_to_vec(), own.encode_to_vec()].concat()
+}
+
+fn client(conf: &Configuration) -> anyhow::Result<RpcClient> {
+    Ok(RpcClient::new(ClientSettings::read(conf)?, &*crate::users::process_user()))
 }
 
 async fn call(

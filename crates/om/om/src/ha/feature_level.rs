@@ -3,16 +3,18 @@
 //! ```text
 //!  probe      asks the members which level they can apply
 //!  rule       raises or holds the level by their reports, and never lowers it
-//!  review     runs the rule on the leader, admits members, and serves the command that lowers the level
+//!  review     runs the rule on the leader
+//!  lowering   lowers the level by command, and for an older release that has become a member
 //!  migration  the level of a database that lacks the row
 //! ```
 
+pub(crate) mod lowering;
 pub(crate) mod migration;
 pub(crate) mod probe;
 pub(crate) mod review;
 mod rule;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use multiraft::Leadership;
@@ -35,8 +37,8 @@ pub(crate) struct FeatureLevels {
     /// This leader's last change, which its next entry takes into the row.
     proposed: RwLock<Option<GroupLevel>>,
     estimate: RwLock<Estimate>,
-    /// The highest levels of the running followers that are older than this leader.
-    older: RwLock<BTreeMap<String, FeatureLevel>>,
+    /// The followers for which an unconfirmed report of an older release has been logged.
+    unconfirmed: RwLock<BTreeSet<String>>,
     first_use: OnceCell<()>,
 }
 
@@ -54,7 +56,7 @@ impl FeatureLevels {
             upgrade: installer.upgrade.clone(),
             proposed: RwLock::default(),
             estimate: RwLock::new(Estimate::load(&settings.directory, others)),
-            older: RwLock::default(),
+            unconfirmed: RwLock::default(),
             first_use: OnceCell::new(),
         }
     }
@@ -73,29 +75,9 @@ impl FeatureLevels {
     /// Checks that a leader may write entries, and returns the reason if not.
     pub fn check(&self) -> Result<(), String> {
         match self.current().is_decided() {
-            true => self.check_members(),
+            true => Ok(()),
             false => Err("it has not determined the feature level yet".to_owned()),
         }
-    }
-
-    /// Fails while a running follower cannot apply the entries of this level.
-    pub fn check_members(&self) -> Result<(), String> {
-        let older = self.older.read();
-        match older.iter().min_by_key(|(_, release)| **release) {
-            Some((node, release)) => self.check_member(node, *release),
-            None => Ok(()),
-        }
-    }
-
-    fn check_member(&self, node: &str, release: FeatureLevel) -> Result<(), String> {
-        let level = self.current().level;
-        if release >= level {
-            return Ok(());
-        }
-        Err(format!(
-            "{node} supports feature level {release}, but the group is at {level}. Stop or upgrade {node}, or run \
-             `ozone admin om lower-feature-level {release}`"
-        ))
     }
 
     fn row(&self) -> Option<GroupLevel> {

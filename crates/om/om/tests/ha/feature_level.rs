@@ -1,9 +1,10 @@
-//! The feature level of the group rises when all members accept it, and only a command lowers it.
+//! The feature level of the group rises when all members accept it, and only a command or an older member lowers it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use hadoop_rpc::server::{CallContext, Protocol, RpcError, RpcServer, ServerSettings};
 use tokio::task::JoinHandle;
 
 use om_proto::extended::Extended;
@@ -13,6 +14,7 @@ use om_proto::{BootstrapOmRequest, BootstrapOmResponse};
 
 use super::*;
 
+const ADMIN: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
 const NOT_FOUND: &str = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 const UNAUTHORIZED: &str =
     "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -46,10 +48,9 @@ async fn leader_of(cluster: &HaCluster) -> usize {
 
 async fn lower(cluster: &HaCluster, leader: usize, level: u32) -> Result<(), String> {
     let address = cluster.nodes[leader].om.as_ref().unwrap().rpc_address();
-    let protocol = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
     let (id, bytes) =
         (cluster.rpc.next_call(), Bytes::from(LowerRequest { level }.encode_to_vec()));
-    let reply = cluster.rpc.call(address, protocol, LOWER_METHOD, id, bytes).await;
+    let reply = cluster.rpc.call(address, ADMIN, LOWER_METHOD, id, bytes).await;
     LowerResponse::decode(reply.unwrap()).unwrap().rejection.map_or(Ok(()), Err)
 }
 
@@ -164,11 +165,23 @@ async fn the_reports_of_an_older_release_become_the_row_while_a_member_is_dead()
     stop_all(cluster).await;
 }
 
+/// Starts om3 with other ports for these settings than its peers know.
+async fn start_elsewhere(cluster: &mut HaCluster, keys: &[&str]) {
+    let mut conf = cluster.conf(2);
+    for key in keys {
+        conf.set(format!("{key}.ring.om3"), format!("127.0.0.1:{}", reserve_port()).as_str());
+    }
+    cluster.nodes[2].om = Some(Om::start(&conf).await.unwrap());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_response_at_the_address_of_a_dead_member_lowers_the_level() {
+async fn no_other_server_at_the_web_address_of_a_member_lowers_the_level() {
     let mut cluster = at_the_current_level().await;
     cluster.stop(2).await;
-    for response in [NOT_FOUND, UNAUTHORIZED] {
+    for (response, runs) in [(NOT_FOUND, false), (UNAUTHORIZED, false), (NOT_FOUND, true)] {
+        if runs {
+            start_elsewhere(&mut cluster, &["ozone.om.http-address"]).await;
+        }
         let requests = Arc::new(AtomicUsize::new(0));
         let counter = requests.clone();
         let other = impersonate(web_address(&cluster, 2), move |head| {
@@ -185,26 +198,44 @@ async fn no_response_at_the_address_of_a_dead_member_lowers_the_level() {
     stop_all(cluster).await;
 }
 
+/// The administrative protocol of an OM that states no feature level.
+struct OlderOm;
+
+#[async_trait::async_trait]
+impl Protocol for OlderOm {
+    fn methods(&self) -> &'static [&'static str] {
+        &["getOMConfiguration"]
+    }
+
+    async fn call(&self, _: CallContext, _: &str, _: Bytes) -> Result<Bytes, RpcError> {
+        Ok(om_proto::OmConfigurationResponse::default().encode_to_vec().into())
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_downgraded_follower_suspends_writes_until_the_level_is_lowered() {
+async fn a_downgraded_follower_lowers_the_level_until_the_next_finalization() {
     let mut cluster = at_the_current_level().await;
+    let address = cluster.nodes[2].om.as_ref().unwrap().rpc_address();
     cluster.stop(2).await;
     let leader = leader_of(&cluster).await;
-    // om3 follows the log, and its web address responds as Java Ozone does.
-    let java = impersonate(web_address(&cluster, 2), |_| NOT_FOUND.to_owned()).await;
-    let mut conf = cluster.conf(2);
-    conf.set("ozone.om.http-address.ring.om3", format!("127.0.0.1:{}", reserve_port()).as_str());
-    cluster.nodes[2].om = Some(Om::start(&conf).await.unwrap());
-
-    await_readiness(&cluster, leader, "lower-feature-level 1").await;
-    let error = cluster.ask(leader, &create_volume("vol")).await.unwrap_err();
-    assert!(format!("{error:?}").contains("om3 supports feature level 1"), "{error:?}");
-    assert_eq!(cluster.level(leader).await, FeatureLevel::CURRENT);
-
-    lower(&cluster, leader, 1).await.unwrap();
+    // om3 follows the log, and its other addresses respond as Java Ozone does.
+    let web = impersonate(web_address(&cluster, 2), |_| NOT_FOUND.to_owned()).await;
+    let older: Arc<dyn Protocol> = Arc::new(OlderOm);
+    let rpc = RpcServer::start(address, ServerSettings::default(), vec![(ADMIN, older)]).await;
+    start_elsewhere(&mut cluster, &["ozone.om.http-address", "ozone.om.address"]).await;
+    for node in 0..3 {
+        cluster.await_level(node, FeatureLevel::BASE).await;
+    }
     cluster.ok(create_volume("vol")).await;
-    cluster.await_level(2, FeatureLevel::BASE).await;
-    java.abort();
+
+    web.abort();
+    let _ = web.await;
+    rpc.unwrap().shutdown().await;
+    cluster.stop(2).await;
+    cluster.start(2).await;
+    await_readiness(&cluster, leader, "NOT_FINALIZED").await;
+    finalize(&cluster).await;
+    cluster.await_level(2, FeatureLevel::CURRENT).await;
     stop_all(cluster).await;
 }
 
@@ -279,7 +310,7 @@ async fn no_member_of_an_unknown_release_joins_while_modes_are_enforced() {
     let (id, bytes) = (cluster.rpc.next_call(), Bytes::from(request.encode_to_vec()));
     let reply = cluster.rpc.call(address, protocol, "bootstrap", id, bytes).await.unwrap();
     let reply = BootstrapOmResponse::decode(reply).unwrap();
-    assert!(reply.error_msg().contains("lower-feature-level 1"), "{reply:?}");
+    assert!(reply.error_msg().contains("enforce modes"), "{reply:?}");
     let error = lower(&cluster, 0, 1).await.unwrap_err();
     assert!(error.contains("enforce modes"), "{error}");
     assert_eq!(cluster.level(0).await, FeatureLevel::CURRENT);

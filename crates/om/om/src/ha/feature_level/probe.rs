@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use futures_util::future::join_all;
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
@@ -55,6 +56,21 @@ pub(super) async fn reports(
     nodes: &BTreeSet<String>,
 ) -> BTreeMap<String, Option<Report>> {
     ask_all(membership, nodes, ask).await
+}
+
+/// Checks that an OM responds at the RPC port of `node`, and does not state a level above `release` there.
+pub(super) async fn confirm(
+    membership: &Membership,
+    node: &str,
+    release: FeatureLevel,
+) -> anyhow::Result<()> {
+    let stated = tokio::time::timeout(RESPONSE_TIMEOUT, membership.stated_level(node)).await;
+    match stated.context("the request to its RPC port timed out")?? {
+        Some(level) if level > release => {
+            bail!("its RPC port reports {level}; check ozone.om.http-address")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// What the `nodes` that respond know of the other members.

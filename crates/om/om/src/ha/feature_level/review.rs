@@ -1,4 +1,4 @@
-//! Changes the feature level: by the reports of the members, and by an administrator's command.
+//! Collects the reports of the members, and changes the feature level by them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use ozone_daemon::tasks;
 use tokio_util::sync::CancellationToken;
 
 use super::rule::{self, Report};
-use super::{FeatureLevels, probe};
+use super::{lowering, probe};
 use crate::ha::change::Membership;
 
 /// The pause between reviews while the level may still rise.
@@ -34,7 +34,7 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
             let (level, mut behind) = (levels.current().level, raft.other_members());
             // A single OM has no member to inform, and Java Ozone is spared an entry that no client has asked for.
             if !behind.is_empty()
-                && level > FeatureLevel::BASE
+                && levels.row().map_or(level, |row| row.level.max(level)) > FeatureLevel::BASE
                 && levels.pending(levels.row()).is_some()
                 && let Err(error) = replicate(&membership).await
             {
@@ -90,10 +90,9 @@ async fn review(membership: &Membership) -> Reports {
     let (raft, levels) = (&membership.raft, &membership.raft.levels);
     if levels.row().is_some_and(|row| row.level == FeatureLevel::CURRENT) {
         if raft.check_leader().is_err() {
-            levels.older.write().clear();
             return Reports::new();
         }
-        // No report can change the highest level, so the first requests need not wait for a member that hangs.
+        // No report can raise the highest level, so the first requests need not wait for a member that hangs.
         decide(membership, &Reports::new()).await;
     }
     let others = raft.other_members();
@@ -106,7 +105,7 @@ async fn review(membership: &Membership) -> Reports {
     if let Err(error) = hold_beside_older(membership, &reports).await {
         tracing::warn!(%error, "failed to record that the upgrade is not finalized");
     }
-    note_older(membership, responses).await;
+    lowering::follow_downgrades(membership, responses).await;
     decide(membership, &reports).await;
     reports
 }
@@ -155,85 +154,8 @@ async fn hold_beside_older(membership: &Membership, reports: &Reports) -> anyhow
     Ok(())
 }
 
-/// Records the followers that cannot apply the level, for which a leader suspends writes.
-async fn note_older(membership: &Membership, responses: BTreeMap<String, Option<Report>>) {
-    let (raft, levels) = (&membership.raft, &membership.raft.levels);
-    let mut older: BTreeMap<_, _> = responses
-        .into_iter()
-        .map(|(node, report)| (node, report.unwrap_or(Report::JAVA).release))
-        .collect();
-    older.retain(|_, release| *release < levels.current().level && raft.check_leader().is_ok());
-    if !older.is_empty() {
-        // Another server may respond at the web address of a dead member.
-        for follower in raft.server.silent_followers().await {
-            older.remove(&follower.id);
-        }
-    }
-    let was_writing = levels.check_members().is_ok();
-    *levels.older.write() = older;
-    if was_writing && let Err(reason) = levels.check_members() {
-        tracing::error!("writes are suspended: {reason}");
-    }
-}
-
-/// Checks that a node can apply the entries of the group. Java Ozone and older releases do not state their `release` when they join.
-pub(crate) async fn admit(
-    membership: &Membership,
-    node: &str,
-    mut release: Option<FeatureLevel>,
-) -> Result<(), String> {
-    if release.is_none() {
-        let mut responses = probe::reports(membership, &[node.to_owned()].into()).await;
-        release = responses.remove(node).flatten().map(|it| it.release);
-    }
-    let checked = membership.raft.levels.check_member(node, release.unwrap_or(FeatureLevel::BASE));
-    checked.map_err(|reason| match release {
-        Some(_) => reason,
-        None => format!("its web port is unreachable, so it counts as Java Ozone: {reason}"),
-    })
-}
-
-/// Lowers the level to `number`, and holds it there until the next finalization. The inner error is a rejection.
-///
-/// # Errors
-/// This OM is not the ready leader, or the change was not logged. The client retries.
-pub(crate) async fn lower(
-    membership: &Membership,
-    number: u32,
-) -> Result<Result<(), String>, RpcError> {
-    let (raft, levels) = (&membership.raft, &membership.raft.levels);
-    let _changing = membership.begin_change().await?;
-    let term = raft.term();
-    raft.check_leader()?;
-    let (current, level) = (levels.current(), FeatureLevel::from_number(number));
-    if let Err(rejection) = check_lowering(levels, current.level, number) {
-        return Ok(Err(rejection));
-    }
-    levels.propose(current, term, level, level < FeatureLevel::CURRENT);
-    replicate(membership).await?;
-    let row = levels.row().filter(|row| row.level == level);
-    let row = row.ok_or_else(|| RpcError::io("a prepare or finalization ran concurrently"))?;
-    levels.upgrade.finalization.hold.set_awaits_finalization(row.decision.is_held);
-    Ok(Ok(()))
-}
-
-fn check_lowering(levels: &FeatureLevels, from: FeatureLevel, to: u32) -> Result<(), String> {
-    let highest = levels.older.read().values().copied().fold(from, Ord::min);
-    if !(1..=highest.number()).contains(&to) {
-        return Err(format!("The feature level must be from 1 to {highest}, got {to}"));
-    }
-    let needed = FeatureLevel::INTEGRITY;
-    if to < needed.number() && from >= needed && levels.tables.get().has_inode_settings() {
-        return Err(format!(
-            "Buckets enforce modes or have directory quotas, which need feature level {needed}. Remove those, and restart the \
-             Ozone Managers"
-        ));
-    }
-    levels.upgrade.prepared.check(Type::EchoRpc).map_err(|it| it.message.unwrap_or_default())
-}
-
 /// Logs an entry that has no effect but its stamp.
-async fn replicate(membership: &Membership) -> Result<(), RpcError> {
+pub(super) async fn replicate(membership: &Membership) -> Result<(), RpcError> {
     let echo = EchoRpcRequest { read_only: Some(false), ..EchoRpcRequest::default() };
     let request = OmRequest {
         cmd_type: Type::EchoRpc.into(),
