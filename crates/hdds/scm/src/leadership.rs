@@ -7,6 +7,7 @@ use anyhow::Context;
 use multiraft::{GroupId, Leadership, MultiRaft, Role};
 use ozone_daemon::tasks;
 use ozone_http::suspension::Suspension;
+use scm_core::Core;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -29,13 +30,17 @@ pub(crate) fn follow_leadership(
 ) -> anyhow::Result<watch::Receiver<bool>> {
     let mut leadership = raft.leadership(group).context("the SCM Raft group has stopped")?;
     let (ready, result) = watch::channel(false);
-    let (shared, stop) = (Arc::clone(shared), stop.clone());
+    let (raft, shared, stop) = (raft.clone(), Arc::clone(shared), stop.clone());
     tasks::spawn_tracked(tasks, async move {
         let mut leading = None;
         loop {
             let now = leadership.borrow_and_update().clone();
             let is_suspended = suspension.check().is_err();
+            let before = leading;
             take_role(&shared, &now, is_suspended, &mut leading);
+            if leading != before && raft.has_other_voters(group) {
+                shared.with(Core::continue_waits);
+            }
             let follows = now.role == Role::Follower && now.leader.is_some();
             if follows {
                 // Each SCM evaluates the safe mode rules itself, so followers leave safe mode too.

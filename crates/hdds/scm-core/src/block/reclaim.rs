@@ -37,7 +37,7 @@ pub(super) struct Reclaim {
     waiting: BTreeMap<ContainerId, Waiting>,
     /// The times within the last hour at which containers were closed for a small gain.
     small: VecDeque<Millis>,
-    /// When this leader was last asked for a block of a key.
+    /// When this SCM was last asked for a block of a key.
     pub(super) last_allocation: Millis,
 }
 
@@ -182,10 +182,10 @@ impl Core {
         if self.is_space_scarce(container, gain) {
             return Some("a datanode needs the space");
         }
-        // Only the leader sees allocations. Under frequent failovers, the other reasons still apply.
-        let observed = self.time_as_leader(now);
+        // Only the leader sees allocations.
+        let is_quiet =
+            self.time_led_since(self.deletion.reclaim.last_allocation, now) >= QUIET_AFTER_MS;
         let reclaim = &mut self.deletion.reclaim;
-        let is_quiet = now.saturating_sub(reclaim.last_allocation).min(observed) >= QUIET_AFTER_MS;
         let is_due = gain.share >= self.rules.close_deleted_share
             && (gain.bytes >= self.rules.container_bytes / SMALL_SHARE
                 || gain.bytes >= DELETED_BYTES_MIN && is_quiet

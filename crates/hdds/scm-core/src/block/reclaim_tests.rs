@@ -192,6 +192,11 @@ fn small_gains_close_few_containers_until_the_cluster_is_quiet() {
         closed += ids.iter().filter(|id| closes(&mut world, **id)).count();
     }
     assert_eq!(closed, 24, "twelve in each hour");
+    // A failover neither ends nor restarts the wait.
+    world.core.check_reports_complete(world.now);
+    world.core.become_follower();
+    world.core.become_leader(2, world.now);
+    assert!(!ids.iter().any(|id| closes(&mut world, *id)));
     world.pass(MINUTE_MS);
     assert!(ids.iter().all(|id| closes(&mut world, *id)));
 }

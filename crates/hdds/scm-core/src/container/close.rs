@@ -141,7 +141,7 @@ impl Core {
     fn close_phantom(&mut self, id: ContainerId, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
         // The container will be deleted as empty, and a follower may have dropped its reports. Waiting costs no space.
-        let age = self.time_in_state(container, now).min(self.time_as_leader(now));
+        let age = self.time_led_since(now.saturating_sub(self.time_in_state(container, now)), now);
         let timeout = PHANTOM_TURNS * self.rules.close_resend_ms;
         let was_made = match planted!(self, StaleReplicasCount) {
             true => !container.replicas.is_empty() || container.keys > 0,

@@ -47,6 +47,6 @@ impl Core {
     fn awaits_heartbeat(&self, id: DatanodeId) -> bool {
         let Some(node) = self.nodes.get(id) else { return true };
         let urgent = [Type::CreatePipelineCommand, Type::ReregisterCommand];
-        urgent.into_iter().any(|kind| node.queue.waiting(kind) > 0)
+        self.is_unheard(node) || urgent.into_iter().any(|kind| node.queue.waiting(kind) > 0)
     }
 }

@@ -154,8 +154,8 @@ impl Core {
         }
         let needed = self.pipelines_to_close_through();
         let had_time = |pipeline: &Pipeline| {
-            // The grace period of its containers runs across failovers. A new leader only needs time to repeat the commands.
-            age(pipeline) >= timeout + close_wait_ms && self.time_as_leader(now) >= timeout
+            // After the grace period, only a leader repeats the close commands.
+            self.time_led_since(pipeline.state_entered_ms + close_wait_ms, now) >= timeout
         };
         let spent = old.into_iter().filter(|p| had_time(p) || !needed.contains(&p.id));
         spent.map(|pipeline| pipeline.id).collect()

@@ -130,6 +130,7 @@ fn a_follower_counts_pipelines_that_were_reported_before_it_applied_them() {
 #[test]
 fn a_restarted_scm_prompts_the_datanodes_that_have_not_registered() {
     let mut world = World::ready(3).restart();
+    world.pass(1);
     world.register(1);
     world.register(3);
     let prompted = world.core.take_datanodes_to_prompt();

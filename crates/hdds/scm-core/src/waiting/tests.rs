@@ -1,5 +1,5 @@
 use hdds_proto::hdds::scm_command_proto::Type;
-use hdds_types::{PipelineId, PipelineState};
+use hdds_types::{ContainerState, PipelineId, PipelineState};
 
 use crate::test_world::{World, kinds, node_id};
 use crate::{Core, Millis};
@@ -101,4 +101,79 @@ fn failovers_do_not_keep_a_pipeline_open_that_fails_to_close_a_container() {
     world.settle();
     // The grace period, one repetition of the command and the stale interval take 12.5 minutes.
     assert_eq!(minutes_of_failovers_until_closed(&mut world, id), Some(13));
+}
+
+/// A cluster whose waits after the start are over.
+fn settled() -> World {
+    let mut world = World::ready(3);
+    minutes_until(&mut world, Core::discards_replicas).unwrap();
+    world
+}
+
+fn fail_over(world: &mut World, terms: u64) {
+    let term = world.core.leader_term.unwrap() + terms;
+    world.core.become_follower();
+    world.core.become_leader(term, world.now);
+    world.core.continue_waits(world.now);
+    world.settle();
+}
+
+fn minutes_of_failovers_until(
+    world: &mut World,
+    terms: u64,
+    holds: impl Fn(&Core, Millis) -> bool,
+) -> Option<u64> {
+    (1..=40).find(|_| {
+        fail_over(world, terms);
+        pass_minute(world);
+        world.core.close_expired_containers(world.now);
+        world.settle();
+        holds(&world.core, world.now)
+    })
+}
+
+#[test]
+fn a_new_leader_replicates_once_each_datanode_has_responded_to_its_prompt() {
+    let mut world = settled();
+    fail_over(&mut world, 1);
+    assert_eq!(world.core.take_datanodes_to_prompt().len(), 3);
+    for number in 1..=3 {
+        assert!(!world.core.replicates(world.now));
+        world.pass(10);
+        world.beat_plain(number);
+        world.core.check_nodes(world.now);
+    }
+    assert!(world.core.replicates(world.now));
+}
+
+#[test]
+fn only_a_leader_that_may_have_discarded_replicas_restarts_that_wait() {
+    let mut world = settled();
+    for _ in 0..2 {
+        assert_eq!(minutes_of_failovers_until(&mut world, 1, Core::discards_replicas), Some(5));
+    }
+    let with_unknown_leaders = minutes_of_failovers_until(&mut world, 2, Core::discards_replicas);
+    assert_eq!(with_unknown_leaders, None);
+}
+
+#[test]
+fn failovers_do_not_keep_a_closed_pipeline_whose_container_never_closes() {
+    let mut world = settled();
+    let container = world.container();
+    let id = world.core.ledger.container(container).unwrap().pipeline.unwrap();
+    world.core.close_pipeline(id, world.now);
+    world.settle();
+    let is_removed = |core: &Core, _| core.ledger.pipeline(id).is_none();
+    assert_eq!(minutes_of_failovers_until(&mut world, 1, is_removed), Some(4));
+}
+
+#[test]
+fn failovers_do_not_keep_a_container_that_was_never_written() {
+    let mut world = settled();
+    let id = world.allocate(1)[0].container;
+    world.core.close_container(id, world.now);
+    world.settle();
+    let is_given_up =
+        |core: &Core, _| core.ledger.container(id).unwrap().state != ContainerState::Closing;
+    assert_eq!(minutes_of_failovers_until(&mut world, 1, is_given_up), Some(25));
 }
