@@ -8,6 +8,7 @@ use hdds_types::NodeHealth;
 use ozone_http::PageClient;
 use scm_core::{Core, Ledger, Millis};
 
+use crate::ha::Member;
 use crate::prompts::http_address;
 use crate::settings::ScmSettings;
 
@@ -44,8 +45,11 @@ impl Clock {
 }
 
 pub fn other_scms(settings: &ScmSettings, pages: &PageClient) -> Vec<Peer> {
-    let others = settings.members.iter().filter(|it| it.node.node != settings.own.node.node);
-    let addresses = others.map(|it| if pages.is_secure() { &it.https } else { &it.http });
+    scms(settings.members.iter().filter(|it| it.node.node != settings.own.node.node), pages)
+}
+
+pub fn scms<'a>(members: impl Iterator<Item = &'a Member>, pages: &PageClient) -> Vec<Peer> {
+    let addresses = members.map(|it| if pages.is_secure() { &it.https } else { &it.http });
     addresses.map(|address| Peer::Direct(address.to_string())).collect()
 }
 

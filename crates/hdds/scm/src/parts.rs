@@ -248,9 +248,10 @@ impl<'a> Parts<'a> {
     }
 
     fn compare_clocks(&self, pages: PageClient) {
-        let (scms, shared) = (clock::other_scms(self.settings, &pages), self.state.shared.clone());
+        let (ha, shared) = (self.service.ha.clone(), self.state.shared.clone());
         let comparing = self.settings.clock.clone().run(pages.clone(), move || {
-            [scms.clone(), shared.read(|core| clock::datanodes(core, &pages))].concat()
+            let scms = clock::scms(ha.others().iter(), &pages);
+            [scms, shared.read(|core| clock::datanodes(core, &pages))].concat()
         });
         tasks::spawn_tracked(
             &self.tasks,
@@ -274,7 +275,8 @@ impl<'a> Parts<'a> {
         self.compare_clocks(page_client.clone());
         let prompts = crate::prompts::send(shared.clone(), page_client.anonymous());
         tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(prompts));
-        let (own, members) = (settings.own.clone(), settings.members.clone());
+        let following = self.service.ha.clone().follow_members(conf.clone());
+        tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(following));
         let (raft, group) = (self.raft.clone(), self.state.group);
         let has_followers = move || raft.info(group).is_some_and(|it| it.peers.len() > 1);
         let leaving = agreement::leave_former_group(
@@ -283,15 +285,12 @@ impl<'a> Parts<'a> {
             settings.suspension.clone(),
         );
         tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(leaving));
-        let raft = self.raft.clone();
         tasks::spawn_tracked(
             tasks,
             agreement::watch(
                 machine.clone(),
-                move || agreement::as_leader(&raft, group),
+                self.service.ha.clone(),
                 page_client,
-                own,
-                members,
                 settings.suspension.clone(),
                 stop.clone(),
             ),

@@ -459,7 +459,7 @@ fn fraction(conf: &Configuration, key: &str, default: f64) -> anyhow::Result<f64
 }
 
 /// Every SCM of the configuration.
-fn members(conf: &Configuration) -> anyhow::Result<Vec<Member>> {
+pub(crate) fn members(conf: &Configuration) -> anyhow::Result<Vec<Member>> {
     let member = |node: ScmNode| {
         let host = node.require(ScmPort::Client)?.host;
         let address = |key: &str, port: u16| -> anyhow::Result<HostPort> {

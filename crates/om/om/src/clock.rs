@@ -8,6 +8,7 @@ use hdds_client::addresses::{self, ScmPort};
 use ozone_config::Configuration;
 use ozone_http::PageClient;
 
+use crate::ha::Member;
 use crate::settings::Settings;
 
 /// The file beside `om.db` that has the last cluster time.
@@ -19,8 +20,16 @@ pub(crate) fn peers(
     settings: &Settings,
     pages: &PageClient,
 ) -> anyhow::Result<Vec<Peer>> {
-    let others = settings.members.iter().filter(|member| member.node != settings.node);
-    let mut peers: Vec<_> = others.map(|om| Peer::Direct(om.pages(pages).to_string())).collect();
+    Ok([other_oms(&settings.members, &settings.node, pages), scms(conf, pages)?].concat())
+}
+
+pub(crate) fn other_oms(members: &[Member], own: &str, pages: &PageClient) -> Vec<Peer> {
+    let others = members.iter().filter(|member| member.node != own);
+    others.map(|om| Peer::Direct(om.pages(pages).to_string())).collect()
+}
+
+pub(crate) fn scms(conf: &Configuration, pages: &PageClient) -> anyhow::Result<Vec<Peer>> {
+    let mut peers = Vec::new();
     for scm in addresses::scm_nodes(conf)? {
         let (host, ids) = (scm.require(ScmPort::Client)?.host, Some((&*scm.service, &*scm.node)));
         let address = addresses::SCM_HTTP.address(conf, &host, ids, pages.is_secure())?;

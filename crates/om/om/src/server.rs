@@ -181,7 +181,7 @@ impl Om {
         let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
         let mut background = spawn_leader_services(&service, scm_blocks, datanodes, stop);
         background.push(tasks::spawn(locations));
-        background.push(spawn_clock(conf, settings, pages, stop)?);
+        background.push(spawn_clock(conf, &service, pages, stop)?);
         background.extend(spawn_member_services(&service, stop));
         match start {
             Start::Member => {}
@@ -301,8 +301,8 @@ async fn initialize(
     }
     init::read_version(settings)?.with_context(|| {
         format!(
-            "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, see docs/recover/recovery.md \
-             for `ozone repair rebuild`, `ozone repair restore` and for replacing a member",
+            "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, run `ozone repair restore --om` \
+             (docs/recover/recovery.md)",
             settings.directory.display()
         )
     })
@@ -433,12 +433,16 @@ fn spawn_leader_services(
 /// Starts to compare this machine's clock with those of the other daemons.
 fn spawn_clock(
     conf: &Configuration,
-    settings: &Settings,
+    service: &Service,
     pages: &PageClient,
     stop: &CancellationToken,
 ) -> anyhow::Result<JoinHandle<()>> {
-    let peers = clock::peers(conf, settings, pages)?;
-    let comparing = settings.clock.clone().run(pages.clone(), move || peers.clone());
+    let (scms, membership) = (clock::scms(conf, pages)?, service.membership.clone());
+    let comparing = service.settings.clock.clone().run(pages.clone(), move || {
+        let oms =
+            clock::other_oms(&membership.members(), &membership.settings.node, &membership.pages);
+        [oms, scms.clone()].concat()
+    });
     Ok(tasks::spawn(stop.clone().run_until_cancelled_owned(comparing).map(|_| ())))
 }
 

@@ -11,7 +11,7 @@ use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
 use tokio_util::sync::CancellationToken;
 
-use super::Member;
+use super::{HaManager, Member};
 use crate::machine::Machine;
 
 /// What other members need to recognize a rival, if this SCM leads.
@@ -23,26 +23,33 @@ pub fn as_leader(raft: &MultiRaft, group: GroupId) -> Option<Leader> {
 /// majority. Also looks out for a rival.
 pub async fn watch(
     machine: Arc<Machine>,
-    leader: impl Fn() -> Option<Leader>,
+    ha: HaManager,
     pages: PageClient,
-    own: Member,
-    members: Vec<Member>,
     suspension: Suspension,
     stop: CancellationToken,
 ) {
-    let others: Vec<Other> = members
-        .into_iter()
-        .filter(|member| member.node.node != own.node.node)
-        .map(|member| {
-            let address = if pages.is_secure() { &member.https } else { &member.http };
-            Other { address: address.to_string(), name: member.node.node }
-        })
-        .collect();
-    if others.is_empty() {
-        return;
-    }
-    let compared = Comparison::new(pages, others, OzonideMembers::default(), suspension)
-        .until_diverged(|| machine.digests(), leader);
+    let other = |member: Member| {
+        let address = if pages.is_secure() { &member.https } else { &member.http };
+        Other { address: address.to_string(), name: member.node.node }
+    };
+    let (own, leader) = (|| machine.digests(), || as_leader(ha.raft(), ha.group()));
+    let compared = async {
+        let mut members = ha.member_changes();
+        loop {
+            let others: Vec<Other> = ha.others().into_iter().map(other).collect();
+            let has_others = !others.is_empty();
+            let comparison = Comparison::new(
+                pages.clone(),
+                others,
+                OzonideMembers::default(),
+                suspension.clone(),
+            );
+            tokio::select! {
+                reason = comparison.until_diverged(own, leader), if has_others => return reason,
+                _ = members.changed() => {}
+            }
+        }
+    };
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     if let Err(error) = diverged::note(machine.directory(), "scm", &reason) {
         tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");

@@ -1,10 +1,18 @@
 //! The members of SCM's Raft group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hdds_client::addresses::{HostPort, ScmNode, ScmPort};
 use multiraft::{GroupId, GroupInfo, MultiRaft, Role};
+use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
+use tokio::sync::watch;
+
+/// How often the members are compared with the Raft group.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The configured addresses of one SCM.
 #[derive(Clone, Debug)]
@@ -29,7 +37,7 @@ pub struct HaManager {
     /// UUID of this SCM.
     own_id: Arc<str>,
     own: Arc<Member>,
-    members: Arc<[Member]>,
+    members: watch::Sender<Vec<Member>>,
     /// Serializes membership changes, so that each starts from the result of the previous one.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
@@ -43,7 +51,7 @@ impl HaManager {
         own: Member,
         members: Vec<Member>,
     ) -> Self {
-        let (own_id, own, members) = (own_id.into(), Arc::new(own), members.into());
+        let (own_id, own, members) = (own_id.into(), Arc::new(own), watch::Sender::new(members));
         Self { raft, group, own_id, own, members, changing: Arc::default() }
     }
 
@@ -99,8 +107,51 @@ impl HaManager {
     }
 
     /// Returns the configured member that has the Raft address `ratis`.
-    pub fn at(&self, ratis: &str) -> Option<&Member> {
-        self.members.iter().find(|member| member.ratis.to_string() == ratis)
+    pub fn at(&self, ratis: &str) -> Option<Member> {
+        self.members.borrow().iter().find(|member| member.ratis.to_string() == ratis).cloned()
+    }
+
+    /// The other SCMs of the service by now.
+    pub fn others(&self) -> Vec<Member> {
+        self.members
+            .borrow()
+            .iter()
+            .filter(|it| it.node.node != self.own.node.node)
+            .cloned()
+            .collect()
+    }
+
+    /// Subscribes to changes of the members.
+    pub fn member_changes(&self) -> watch::Receiver<Vec<Member>> {
+        self.members.subscribe()
+    }
+
+    /// Reloads the configuration whenever the Raft group has other members than this SCM knows. Never returns.
+    pub async fn follow_members(self, conf: Configuration) {
+        let addresses =
+            |members: &[Member]| BTreeSet::from_iter(members.iter().map(|it| it.ratis.to_string()));
+        loop {
+            aligned_timers::tick(MEMBERS_INTERVAL).await;
+            let group: BTreeSet<String> = self.peers().into_iter().map(|it| it.address).collect();
+            let known = self.members.borrow().clone();
+            if addresses(&known) == group {
+                continue;
+            }
+            let conf = conf.clone();
+            let reloaded =
+                tasks::spawn_blocking(move || crate::settings::members(&conf.reloaded()?));
+            let Ok(Ok(mut members)) = reloaded.await else { continue };
+            // A member comes or goes once both the configuration and the group say so.
+            let (before, listed) = (addresses(&known), addresses(&members));
+            let is_in =
+                |set: &BTreeSet<String>, member: &Member| set.contains(&member.ratis.to_string());
+            members.retain(|it| is_in(&group, it) || is_in(&before, it));
+            members.extend(known.into_iter().filter(|it| is_in(&group, it) && !is_in(&listed, it)));
+            if addresses(&members) != before {
+                tracing::info!(members = ?addresses(&members), "the members of the SCM service have changed");
+                self.members.send_replace(members);
+            }
+        }
     }
 
     /// Returns the leader's address for `port`, if the leader is known.
