@@ -44,6 +44,10 @@ impl Timeout {
         self.unit.map_or(Some(default), |unit| conf.duration(self.name, default, unit).ok())
     }
 
+    fn is_unlimited(self, value: Duration) -> bool {
+        value.is_zero() && table::UNLIMITED_AT_ZERO.iter().any(|it| it.name == self.name)
+    }
+
     fn describe(self, value: Duration) -> String {
         match self.unit {
             Some(_) => format!("{} ({value:?})", self.name),
@@ -60,7 +64,10 @@ impl Ordering {
             sum = sum.saturating_add(value);
             terms.push(timeout.describe(value));
         }
-        let longer = self.longer.value(conf).filter(|value| *value <= sum)?;
+        let longer = self
+            .longer
+            .value(conf)
+            .filter(|value| *value <= sum && !self.longer.is_unlimited(*value))?;
         Some(format!(
             "{} should exceed {}. {} See docs/reference/timeouts.md",
             self.longer.describe(longer),

@@ -41,6 +41,8 @@ const BLOCK_TOKEN: Timeout = Timeout::setting("hdds.block.token.expiry.time", "1
 const DELEGATION_TOKEN: Timeout =
     Timeout::setting("ozone.manager.delegation.token.max-lifetime", "7d", Milliseconds);
 
+pub(super) const UNLIMITED_AT_ZERO: [Timeout; 3] = [HEARTBEAT_CALL, OM_CALL, SCM_CALL];
+
 const HEARTBEAT_DELAY: Timeout =
     Timeout::constant("hdds/scm/src/rpc/datanode.rs#PIPELINE_WAIT", "1s");
 const ALLOCATION_WAIT: Timeout =

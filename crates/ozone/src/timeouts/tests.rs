@@ -124,6 +124,7 @@ fn settings_are_compared_in_their_units_with_sums_and_constants() {
         ("ozonide.hdfs.lease.hard-limit", "60", 1),
         ("ozonide.hdfs.lease.hard-limit", "61", 0),
         ("ozone.om.client.rpc.timeout", "5000", 1),
+        ("ozone.om.client.rpc.timeout", "0", 0),
         ("hdds.heartbeat.interval", "soon", 0),
     ] {
         assert_eq!(warnings(&conf(&[(key, value)])).len(), count, "{key}={value}");

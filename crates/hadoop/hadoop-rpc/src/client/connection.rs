@@ -252,7 +252,8 @@ async fn secure(
     let Some(security) = &settings.security else { return Ok(None) };
     let Connection { address, protocol, client, .. } = connection;
     let negotiation = Negotiation::new(stream, *address, protocol, security);
-    let agreed = tokio::time::timeout(settings.connect_timeout, negotiation.run());
+    let agreed =
+        tokio::time::timeout(super::or_unlimited(settings.connect_timeout), negotiation.run());
     let Agreed { seal, name, with_token } = agreed.await.map_err(|_| {
         connection
             .broken(format!("SASL negotiation timed out after {:?}", settings.connect_timeout))
@@ -284,14 +285,16 @@ async fn run(connection: Arc<Connection>, settings: ClientSettings, users: Users
     let guard = Guard(connection);
     let connection = &*guard.0;
     let connecting = connect(connection.address, &settings);
-    let mut stream = match tokio::time::timeout(settings.connect_timeout, connecting).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return connection.fail(&connection.broken(error.to_string())),
-        Err(_) => {
-            let message = format!("connection timed out after {:?}", settings.connect_timeout);
-            return connection.fail(&connection.broken(message));
-        }
-    };
+    let mut stream =
+        match tokio::time::timeout(super::or_unlimited(settings.connect_timeout), connecting).await
+        {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return connection.fail(&connection.broken(error.to_string())),
+            Err(_) => {
+                let message = format!("connection timed out after {:?}", settings.connect_timeout);
+                return connection.fail(&connection.broken(message));
+            }
+        };
     let _ = stream.set_nodelay(true);
     let _ = socket2::SockRef::from(&stream).set_keepalive(true);
     // TCP retransmits ever less often, so the connection would stay silent for minutes after the server's machine has returned.

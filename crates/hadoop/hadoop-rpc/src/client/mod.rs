@@ -76,9 +76,9 @@ impl CallError {
 /// Settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// The timeout of one call.
+    /// The timeout of one call; zero for none.
     pub call_timeout: Duration,
-    /// The timeout of a connection attempt.
+    /// The timeout of a connection attempt; zero for none.
     pub connect_timeout: Duration,
     /// A connection without calls for this long is closed.
     pub idle_timeout: Duration,
@@ -123,6 +123,11 @@ impl ClientSettings {
             ..default
         })
     }
+}
+
+/// In Hadoop, a timeout of zero never expires.
+fn or_unlimited(timeout: Duration) -> Duration {
+    if timeout.is_zero() { Duration::MAX } else { timeout }
 }
 
 /// Identifies one call over all its retries (`clientId`, `callId` of the header).
@@ -326,7 +331,7 @@ impl RpcClient {
                 }
             }
         };
-        match tokio::time::timeout(after, answer).await {
+        match tokio::time::timeout(or_unlimited(after), answer).await {
             Ok(answer) => answer,
             Err(_) => Err(CallError::Timeout { address, after }),
         }

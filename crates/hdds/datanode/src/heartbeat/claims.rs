@@ -109,7 +109,8 @@ async fn ask(node: &Node, scms: &[ScmDatanodeClient], stage: Stage) -> Vec<Verdi
     let claim = Claim { datanode: Some(reports::details(node, None)), stage: stage.into() };
     let mut calls: FuturesUnordered<_> = scms.iter().map(|scm| scm.claim(&claim)).collect();
     // A call may have to connect and to check the cluster id first.
-    let mut deadline = Instant::now() + 3 * node.settings.scm_client.heartbeat_timeout;
+    let call = Some(node.settings.scm_client.heartbeat_timeout).filter(|it| !it.is_zero());
+    let mut deadline = Instant::now() + 3 * call.unwrap_or(node.settings.heartbeat_interval);
     let mut verdicts = Vec::new();
     while let Ok(Some(response)) = timeout_at(deadline, calls.next()).await {
         let Ok(verdict) = response else { continue };
