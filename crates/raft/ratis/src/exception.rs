@@ -265,6 +265,16 @@ pub fn is_transport(status: &Status) -> bool {
         && matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled)
 }
 
+/// Why this process has rejected the server's certificate, if that ended the call.
+pub(crate) fn rejected_certificate(status: &Status) -> Option<String> {
+    use ozone_transport::rustls::Error as TlsError;
+    let causes = std::iter::successors(std::error::Error::source(status), |&it| it.source());
+    // The source of an I/O error skips the error that it wraps.
+    let wrapped = causes.filter_map(|it| it.downcast_ref::<std::io::Error>()?.get_ref());
+    let mut errors = wrapped.filter_map(|it| it.downcast_ref::<TlsError>());
+    errors.find(|it| matches!(it, TlsError::InvalidCertificate(_))).map(ToString::to_string)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@
 //! | no answer for a moment, and another member leads | again at that member |
 //! | StateMachine | only this request fails |
 //! | GroupMismatch | everything fails: the pipeline is gone |
+//! | NotLeader names a member whose certificate was rejected | everything fails |
 //! | nothing succeeds for a moment, and the leader or most members take no connection | everything fails |
 //!
 //! On a new stream the oldest request goes first and alone (`isFirst`); the others follow when it is
@@ -120,6 +121,8 @@ pub(crate) struct Driver {
     last_failure: String,
     /// Members that could not be reached since any of them answered last, and since when.
     unreachable: HashSet<Bytes>,
+    /// The members whose certificate the present search has rejected, with the error.
+    untrusted: HashMap<Bytes, String>,
     unreachable_since: Option<Instant>,
     /// Since when no request succeeded although some were tried.
     leaderless_since: Option<Instant>,
@@ -170,6 +173,7 @@ impl Driver {
             search: None,
             last_failure: "no server was contacted yet".to_owned(),
             unreachable: HashSet::new(),
+            untrusted: HashMap::new(),
             unreachable_since: None,
             leaderless_since: None,
             heard: now,
@@ -391,6 +395,14 @@ impl Driver {
     }
 
     fn ended(&mut self, status: &Status) {
+        if let Some(error) = exception::rejected_certificate(status)
+            && let Some(peer) = self.peers.get(self.target)
+        {
+            self.untrusted.insert(peer.id.clone(), error);
+            if self.untrusted.len() >= self.peers.len() {
+                return self.fail_as_untrusted();
+            }
+        }
         if exception::is_transport(status)
             && let Some(peer) = self.peers.get(self.target)
         {
@@ -435,6 +447,9 @@ impl Driver {
                 if !peers.is_empty() {
                     self.learn(peers);
                 }
+                if leader.as_ref().is_some_and(|it| self.untrusted.contains_key(&it.id)) {
+                    return self.fail_as_untrusted();
+                }
                 let named = leader.and_then(|l| self.peers.iter().position(|p| p.id == l.id));
                 self.retry(RetryReason::NotLeader(named), "not the leader".to_owned());
             }
@@ -455,6 +470,7 @@ impl Driver {
     }
 
     fn success(&mut self, call: u64, reply: RaftClientReplyProto) {
+        self.untrusted.clear();
         self.search = None;
         self.silences = 0;
         self.leaderless_since = None;
@@ -500,7 +516,12 @@ impl Driver {
     /// Adopts the peer list that a server reported, keeping the current target if it is listed.
     fn learn(&mut self, peers: Vec<RaftPeerProto>) {
         let target = self.peers.get(self.target).map(|p| p.id.clone());
-        self.peers = peers;
+        // A certificate is valid for certain addresses.
+        let old = std::mem::replace(&mut self.peers, peers);
+        let address = |peers: &[RaftPeerProto], id: &Bytes| {
+            peers.iter().find(|it| it.id == id).map(|it| liveness_probe::address(it).to_owned())
+        };
+        self.untrusted.retain(|id, _| address(&old, id) == address(&self.peers, id));
         let position = self.peers.iter().position(|p| Some(&p.id) == target.as_ref());
         self.target = position.unwrap_or(0);
     }
@@ -572,6 +593,15 @@ impl Driver {
         }
         self.give_up_streams(error.to_string());
         (self.liveness_probe_due, self.liveness_probe) = (None, None);
+    }
+
+    /// The other members still follow a leader that only this client rejects, so no election would end the wait.
+    fn fail_as_untrusted(&mut self) {
+        let errors =
+            self.untrusted.drain().map(|(id, error)| format!("{}: {error}", ids::peer_text(&id)));
+        let message = format!("failed to connect to {}", errors.collect::<Vec<_>>().join("; "));
+        self.fail_all(&ClientError::Rejected(message));
+        (self.search, self.leaderless_since) = (None, None);
     }
 
     /// Handles the result of a liveness probe: all requests fail if no quorum is reachable, or if the target is silent and
