@@ -368,3 +368,21 @@ async fn tasks_leave_a_silent_datanode_early_and_use_it_right_after_its_return()
     it.set(&[State::Up]);
     send().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_token_fails_a_read_only_if_too_few_datanodes_accept_it() {
+    let rejecting = State::Rejects(Code::BlockTokenVerificationFailed);
+    for cluster in Cluster::both() {
+        cluster.set(&[rejecting; 2]);
+        within(AT_ONCE, cluster.read().await);
+
+        cluster.set(&[rejecting, rejecting, State::Down]);
+        let Cluster { datanodes, location, replication, .. } = &cluster;
+        let error = match Reader::open(datanodes, location, *replication, 0, location.length).await
+        {
+            Ok(mut reader) => reader.next().await.unwrap_err(),
+            Err(error) => error,
+        };
+        assert!(error.is_token_refused(), "the caller must know to fetch another token: {error}");
+    }
+}
