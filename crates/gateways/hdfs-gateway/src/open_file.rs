@@ -270,6 +270,10 @@ impl OpenFile {
                 .await?),
             Step::UpdateLength => self.hsync(state, true).await,
             Step::Close => {
+                // A file without a mode keeps its id from its first hsync on. A retry of the close needs that id after a rename.
+                if self.is_resumable() && state.start > 0 && state.length == state.start {
+                    self.hsync(state, true).await?;
+                }
                 state.writer.take().ok_or_else(|| self.lost())?.close().await?;
                 state.failure = Some(self.lost());
                 Ok(())

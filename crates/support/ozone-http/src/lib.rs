@@ -33,6 +33,7 @@ mod stacks;
 pub mod suspension;
 #[cfg(test)]
 mod tests;
+pub mod unread_body;
 
 use std::sync::Arc;
 

@@ -14,6 +14,7 @@ use ozone_http::axum::extract::{Request, State};
 use ozone_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::any;
+use ozone_http::unread_body::UnreadBody;
 use ozone_http::{Guard, Visitor};
 use serde_json::{Value, json};
 
@@ -61,6 +62,14 @@ fn error_response(error: &Exception) -> Response {
 }
 
 async fn serve(State(server): State<Arc<Server>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let (unread, body) = UnreadBody::watch(&head.headers, body);
+    let mut response = authenticate_and_respond(server, Request::from_parts(head, body)).await;
+    unread.finish(response.headers_mut()).await;
+    response
+}
+
+async fn authenticate_and_respond(server: Arc<Server>, request: Request) -> Response {
     let has_token = request.uri().query().is_some_and(|query| {
         query.split('&').any(|pair| pair.to_ascii_lowercase().starts_with("delegation="))
     });

@@ -26,7 +26,6 @@ pub(crate) mod rate_limit;
 pub(crate) mod server;
 pub(crate) mod sha256;
 pub(crate) mod signed_body;
-pub(crate) mod unread_body;
 pub(crate) mod websites;
 pub(crate) mod xml;
 pub(crate) mod xml_schema;

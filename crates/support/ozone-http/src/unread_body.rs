@@ -14,12 +14,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use axum::body::Body;
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
-use ozone_http::axum::{self, body::Body};
 
 /// The most bytes of an unread body that are drained to keep the connection reusable.
 const DRAIN_BYTES_MAX: usize = 256 << 10;
@@ -55,6 +55,7 @@ enum Progress {
 }
 
 impl UnreadBody {
+    /// Returns the tracker, and the body that the handler must read instead.
     pub fn watch(headers: &HeaderMap, body: Body) -> (Self, Body) {
         let expects_continue = headers.contains_key(EXPECT);
         if body.is_end_stream() {
