@@ -23,6 +23,8 @@ use crate::{PageClient, rivals};
 const PATH: &str = "/digests";
 /// The interval between comparisons. Each costs one small request per member.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The number of comparisons that are skipped while no database changes. A member whose own does change skips none.
+const IDLE_SKIPS: u32 = 4;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The size limit of a `/digests` response, in bytes, far above the usual size.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -102,6 +104,9 @@ pub struct Comparison {
     /// Members that ran Java Ozone when they last responded.
     java: HashSet<String>,
     suspension: Suspension,
+    /// The digests of all members at the last comparison, beginning with those of this one.
+    last: Vec<Digests>,
+    skips_left: u32,
 }
 
 impl Comparison {
@@ -112,7 +117,16 @@ impl Comparison {
         ours: OzonideMembers,
         suspension: Suspension,
     ) -> Self {
-        Self { client, others, ours, named: HashSet::new(), java: HashSet::new(), suspension }
+        Self {
+            client,
+            others,
+            ours,
+            named: HashSet::new(),
+            java: HashSet::new(),
+            suspension,
+            last: Vec::new(),
+            skips_left: 0,
+        }
     }
 
     /// Compares periodically, and logs each difference. Returns the reason when a majority agrees on other rows than this
@@ -133,6 +147,10 @@ impl Comparison {
                 aligned_timers::tick(INTERVAL).await;
                 // The others are in another group, whose log may have reached the same index.
                 if leader().is_some_and(|leader| leader.is_alone()) {
+                    continue;
+                }
+                if self.skips_left > 0 && self.last.first() == Some(&own()) {
+                    self.skips_left -= 1;
                     continue;
                 }
                 if let Some(reason) = self.compare(&own).await {
@@ -166,7 +184,8 @@ impl Comparison {
             }
         }
         // Read the local digests last, so that they cover the log indexes that the peers reported.
-        let judgement = evaluate(&own(), &digests, self.others.len() + 1);
+        let own = own();
+        let judgement = evaluate(&own, &digests, self.others.len() + 1);
         let mut found = Vec::new();
         for (other, difference) in judgement.differing {
             let text = format!(
@@ -184,6 +203,9 @@ impl Comparison {
         // Members that cannot be compared count in favour, so that neither an upgrade nor a migration suspends a service.
         let in_favour = 1 + digests.len() - found.len() + self.java.len();
         self.suspension.update(&found, 2 * in_favour > self.others.len() + 1);
+        digests.insert(0, own);
+        let is_idle = found.is_empty() && digests.len() > self.others.len() && digests == self.last;
+        (self.last, self.skips_left) = (digests, if is_idle { IDLE_SKIPS } else { 0 });
         let reason = judgement.diverged.then(|| found.join("; "))?;
         self.suspension.suspend_as_outvoted(&reason);
         Some(reason)

@@ -152,7 +152,7 @@ impl Endpoint {
         };
         let raft = &services.raft;
         loop {
-            sleep(IMPAIRED_INTERVAL).await;
+            aligned_timers::tick(IMPAIRED_INTERVAL).await;
             let is_degraded = |group| raft.info(group).is_some_and(|info| info.peers.len() == 2);
             if raft.groups().into_iter().any(is_degraded)
                 || !raft.silent_followers().await.is_empty()
