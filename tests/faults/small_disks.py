@@ -3,7 +3,6 @@
 import concurrent.futures
 import dataclasses
 import http.client
-import http.server
 import itertools
 import json
 import random
@@ -18,7 +17,6 @@ from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
 from tests.harness.process import run
-from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, FAST_DELETION
 from tests.lockstep.control import is_virtual
 
 MB = 1 << 20
@@ -31,8 +29,6 @@ PAUSE_SECONDS = 0.2 if is_virtual() else 0.05
 
 
 class SmallDisks(Machines):
-    SHORT_TIMERS = Machines.SHORT_TIMERS | DEFAULT_NODE_TIMEOUTS | FAST_DELETION
-
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
         super().__init__(options, datanodes, settings)
         self.objects = Objects(self)
@@ -46,8 +42,6 @@ class SmallDisks(Machines):
         self.begin(len(self.datanodes))
         self.await_registration(*self.datanodes)
         self.objects.start_gateway()
-        # Datanodes create their reserves after a second, in which virtual clients could fill a whole disk.
-        time.sleep(2)
         if bucket_options:
             self.admin.run("sh", "bucket", "set-replication-config", *bucket_options, f"/s3v{S3_BUCKET}")
 

@@ -49,6 +49,8 @@ const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
     tasks::spawn_tracked(&node.tasks, crate::stalled_disks::watch(node.clone(), services.clone()));
+    let testing_logs = crate::failed_logs::watch(node.clone());
+    tasks::spawn_tracked(&node.tasks, node.stop.clone().run_until_cancelled_owned(testing_logs));
     tasks::spawn_tracked(&node.tasks, delete_blocks(node.clone(), services.clone()));
     every(node, services, settings.block_deleting_interval, |node, services| {
         let files = services.store.sweep(&|| !node.stop.is_cancelled());

@@ -15,6 +15,7 @@ mod background;
 mod diagnosis;
 pub mod disk_balancer;
 pub mod dispatch;
+mod failed_logs;
 mod grpc;
 pub mod heartbeat;
 mod http;

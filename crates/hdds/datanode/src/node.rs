@@ -57,6 +57,7 @@ pub struct Node {
     pub heartbeats: HeartbeatMetrics,
     /// The pipelines for which a disk completes no writes.
     pub(crate) stalls: crate::stalled_disks::Stalls,
+    pub(crate) failed_logs: crate::failed_logs::FailedLogs,
     /// Ports of HTTP and HTTPS, when they are open.
     pub http_ports: [Option<u16>; 2],
     /// The reports and actions queued for the next heartbeats.
@@ -129,6 +130,7 @@ impl Node {
                 .context("failed to get the port of the container service")?,
             heartbeats: HeartbeatMetrics::default(),
             stalls: Default::default(),
+            failed_logs: Default::default(),
             http_ports,
             outbox,
             commands,

@@ -193,7 +193,8 @@ async fn create_pipeline(
             tracing::error!(pipeline = %id, %error, "failed to create pipeline");
             // Otherwise SCM waits for this datanode until the pipeline is scrubbed, and creates no
             // other meanwhile. The node report goes first, so that SCM does not choose a datanode
-            // with full disks again.
+            // with full or failing disks again.
+            node.failed_logs.suspect();
             node.outbox.report_node_now();
             let (node, detail) = (node.clone(), error.to_string());
             tasks::spawn(async move {

@@ -78,7 +78,7 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
             capacity: fs.map(|fs| fs.capacity),
             scm_used: Some(0),
             remaining: fs.map(|fs| if has_inodes { fs.available } else { 0 }),
-            failed: Some(fs.is_none() || work.is_none()),
+            failed: Some(fs.is_none() || work.is_none() || node.failed_logs.contains(path)),
             worked: Some(work.map_or(0, |work| millis(work.worked))),
             // An entry of the log is complete only with its data.
             delay: work.map(|work| millis(work.delay.max(node.stalls.of_all_volumes()))),

@@ -89,6 +89,12 @@ impl Node {
             None => Ok(None),
         };
         let (for_clients, for_replication) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
+        // Replayed and new writes could fill a small disk before the periodic job runs.
+        let reserving = store.clone();
+        tasks::spawn_blocking(move || {
+            reserving.volumes().iter().for_each(|it| it.fill_space_reserve())
+        })
+        .await?;
         let raft = MultiRaft::start(raft_settings, pipelines).await?;
         self.restrict_directories().await?;
         let services = Arc::new(Services {

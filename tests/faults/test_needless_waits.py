@@ -1,0 +1,104 @@
+"""Nobody waits for what cannot come, retries what cannot succeed, or gives up at once. Needs root."""
+
+import errno
+import http.client
+import json
+import random
+import socket
+import time
+
+import pytest
+
+from tests.faults.small_disks import MB, of_datanodes, small_disks
+from tests.harness.clusters import Clusters
+from tests.harness.deployed import GATEWAY, deployed, machine_of
+from tests.harness.machines import BUCKET
+from tests.harness.operated import seconds_of
+from tests.harness.ports import listens
+from tests.simulation.clients.hdfs import rpc
+from tests.simulation.clients.hdfs.streams import HdfsWriter
+
+pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
+
+RPC_TIMEOUTS = ("ozone.om.client.rpc.timeout", "hdds.scmclient.rpc.timeout", "ozone.scm.heartbeat.rpc-timeout", "ipc.client.connect.timeout")
+HTTPFS_PORT = 14000
+
+
+def test_an_rpc_timeout_of_zero_never_expires(clusters: Clusters) -> None:
+    cluster = deployed(clusters, dict.fromkeys(RPC_TIMEOUTS, 0))
+    for machine in ("m1", "m2", "m3"):
+        cluster.network.set_speed(machine, latency_seconds=0.002)
+    cluster.start_with_objects(secure=False)
+    assert "should exceed" not in cluster.log("om1")
+
+
+def test_a_writer_leaves_a_pipeline_whose_leader_it_does_not_trust(clusters: Clusters) -> None:
+    """The leader's name leads to another machine's certificate. Its followers keep their connections, and so elect no other."""
+    cluster = deployed(clusters, {"hdds.datanode.use.datanode.hostname": "true"}).start_with_objects()
+    leaders = json.dumps([row["leaderId"] for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3])
+    needed = cluster.leader("ozoneManagers")
+    victim = next(name for name, node in cluster.admin.datanodes().items() if node["id"] in leaders and machine_of(name) != machine_of(needed))
+    source = cluster.root / "source"
+    source.write_bytes(bytes(200_000))
+    cluster.network.write_hosts([f"{socket.gethostbyname(cluster.host(needed))} {cluster.host(victim)}"], without=[machine_of(victim)])
+    seconds = [seconds_of(lambda: cluster.admin.run("sh", "key", "put", f"{BUCKET}/key", source)) for _ in range(6)]
+    cluster.network.write_hosts()
+    assert max(seconds) < 3, seconds
+
+
+def test_scm_does_not_keep_choosing_a_failing_disk_for_pipelines(clusters: Clusters) -> None:
+    cluster = small_disks(clusters, ["dn1/logs"], 4096 * MB)
+    cluster.configure("dn1", {"hdds.container.ratis.datanode.storage.dir": cluster.disks.points["dn1/logs"]})
+    cluster.begin()
+    cluster.expect_errors("^dn1: .*Input/output error")
+    disk = cluster.disks.disks["dn1/logs"]
+    disk.fail(writes=errno.EIO, syncs=errno.EIO)
+    closed = cluster.admin.pipelines("OPEN")
+    for pipeline in closed:
+        cluster.admin.run("admin", "pipeline", "close", pipeline)
+    time.sleep(15)
+    failures = cluster.log("dn1").count("failed to create pipeline")
+    disk.heal()
+    assert 0 < failures <= len(closed)
+    time.sleep(5)
+    assert 3 in map(len, cluster.admin.pipelines("OPEN").values())
+
+
+def test_a_datanode_reserves_space_before_its_first_write(clusters: Clusters) -> None:
+    """A disk that fills without its reserve cannot record the deletions that would free it."""
+    cluster = small_disks(clusters, of_datanodes("/hdds"), 96 * MB)
+    cluster.begin()
+    cluster.down("dn1")
+    disk = cluster.disks.points["dn1/hdds"]
+    for reserve in disk.glob("hdds/*/tmp/reserve"):
+        reserve.unlink()
+    cluster.up("dn1")
+    cluster.wait_for("dn1", lambda: cluster.log("dn1").count("is serving requests") == 2, interval=0.01)
+    assert list(disk.glob("hdds/*/tmp/reserve"))
+
+
+def test_httpfs_lets_a_client_finish_an_upload_that_it_has_rejected(clusters: Clusters) -> None:
+    """Most clients read the response only then."""
+    cluster = deployed(clusters)
+    cluster.begin()
+    gateway, address = cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "httpfs"), f"{cluster.host(GATEWAY)}:{HTTPFS_PORT}"
+    cluster.wait_for("HttpFS", lambda: listens(address), gateway)
+    connection = http.client.HTTPConnection(address, timeout=30)
+    connection.request("POST", f"/webhdfs/v1{BUCKET}/missing?op=APPEND&data=true&user.name=alice", bytes(32 * MB))
+    assert "RemoteException" in json.load(connection.getresponse())
+    connection.close()
+
+
+def test_the_close_of_an_empty_append_can_be_retried_after_a_rename(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = deployed(clusters)
+    cluster.begin()
+    gateway, path = cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "hdfs"), f"{BUCKET}/log"
+    cluster.wait_for("the HDFS gateway", lambda: listens(f"{cluster.host(GATEWAY)}:{rpc.PORT}"), gateway)
+    cluster.admin.run("sh", "key", "put", path, __file__)
+    names = rpc.NameService(lambda: [cluster.host(GATEWAY)], "root", random.Random(0), print)
+    writer = HdfsWriter(names, "client", path, names.call("append", {1: path, 2: "client"}).child(2))
+    assert names.call("rename", {1: path, 2: f"{path}-moved"}).number(1)
+    monkeypatch.setattr(rpc, "LOST_REPLY_SHARE", 1)
+    # The retry finds another process, which lacks the first response.
+    names.log = lambda _: (cluster.crash(GATEWAY), cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "hdfs"))
+    writer.close(b"")
