@@ -14,7 +14,7 @@
 mod manifest;
 mod take;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
@@ -61,6 +61,17 @@ pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
     }
     let Manifest { cluster_id, taken_millis: taken_ms, om_service, .. } = manifest;
     Ok(Backup { cluster_id, taken_ms, om_service, files })
+}
+
+/// The backups in `directory` and its subdirectories, as a schedule makes them. They are not verified, and list no files.
+pub fn find(directory: &Path) -> Vec<(PathBuf, Backup)> {
+    let below = directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    let read = |path: PathBuf| {
+        let Manifest { cluster_id, taken_millis: taken_ms, om_service, .. } =
+            Manifest::read(&path).ok()??;
+        Some((path, Backup { cluster_id, taken_ms, om_service, files: Default::default() }))
+    };
+    read(directory.to_owned()).map_or_else(|| below.filter_map(read).collect(), |it| vec![it])
 }
 
 /// Names the backups in subdirectories, as a schedule makes them.

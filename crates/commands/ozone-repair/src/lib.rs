@@ -13,8 +13,7 @@ use ozone_cli::{GlobalArgs, Session};
 
 #[cfg(feature = "daemons")]
 use crate::offline::{
-    certificates, fso_tree, ldb, members, rebuild, skip_transaction, snapshot, transaction_info,
-    unpack,
+    certificates, fso_tree, ldb, restore, skip_transaction, snapshot, transaction_info, unpack,
 };
 
 /// `ozone repair`.
@@ -31,10 +30,7 @@ pub enum RepairCommand {
     /// The state of a stopped Ozone Manager or SCM.
     #[cfg(feature = "daemons")]
     #[command(flatten)]
-    Member(members::MemberCommand),
-    /// Rebuild SCM and the Ozone Manager from the datanodes, after all their members are lost
-    #[cfg(feature = "daemons")]
-    Rebuild(rebuild::RebuildArgs),
+    Restore(restore::Command),
     /// Repair an Ozone Manager
     #[command(subcommand)]
     Om(OmCommand),
@@ -135,9 +131,7 @@ pub fn run(global: &GlobalArgs, command: RepairCommand) -> Result<(), Failure> {
     match command {
         RepairCommand::Om(command) => run_om(session, &command),
         #[cfg(feature = "daemons")]
-        RepairCommand::Rebuild(args) => rebuild::run(session, &args),
-        #[cfg(feature = "daemons")]
-        RepairCommand::Member(command) => members::run(session, &command),
+        RepairCommand::Restore(command) => restore::run(session, command),
         #[cfg(feature = "daemons")]
         RepairCommand::Scm(ScmCommand::Cert(CertCommand::Recover(args))) => {
             certificates::run(session, &args)

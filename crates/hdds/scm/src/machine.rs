@@ -15,7 +15,6 @@ use multiraft::{
     Committed, Context, GroupId, PeerId, StateMachine, StateMachineError, StateMachines, TermIndex,
     Transaction,
 };
-use ozone_daemon::exchange::{Exchanged, await_readers, exchange};
 use ozone_db::digest::Digests;
 use ozone_db::{Batch, DbError, Durability, MemoryStore, Store};
 use ozone_transport::Dialer;
@@ -165,23 +164,13 @@ impl Machine {
         storage::raise_layout(&self.version_file, layout)?;
         let own = self.database();
         let old = std::mem::replace(&mut *self.store.write(), Arc::new(MemoryStore::default()));
-        if let Err(error) = await_readers(&old, "scm.db") {
-            *self.store.write() = old;
-            return Err(error);
-        }
-        drop(old);
-        let exchanged = exchange(&own, new, || Ok(database::open(&own)?)).inspect_err(|error| {
-            self.stop(format!(
-                "failed to install the leader's checkpoint after scm.db was moved away: {error:#}"
-            ));
-        })?;
-        match exchanged {
-            Exchanged::New(store) => *self.store.write() = store,
-            Exchanged::Old(store, error) => {
-                *self.store.write() = store;
-                return Err(error.context("failed to open the leader's checkpoint"));
-            }
-        }
+        ozone_daemon::install::replace(
+            old,
+            (&own, new),
+            || Ok(database::open(&own)?),
+            |store| *self.store.write() = store,
+            |error| self.stop(format!("failed to replace scm.db: {error:#}")),
+        )?;
         self.shared.with(|core, now| {
             ledger.set_layout_version(layout.max(core.ledger.layout_version()));
             core.take_over(ledger, rand::random(), now);

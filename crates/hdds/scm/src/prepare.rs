@@ -112,14 +112,14 @@ pub(crate) async fn reject_rival(conf: &Configuration) -> anyhow::Result<()> {
     match peers.iter().find(|(_, status)| matches!(status, ScmStatus::Leader(_))) {
         Some((leader, _)) => bail!(
             "a repair has made this SCM the only member of its service, but the SCM at {leader} leads it. Stop that one, or join it \
-             with `ozone repair reset --scm` and `ozone scm --bootstrap`"
+             with `ozone repair restore --scm`"
         ),
         None => Ok(()),
     }
 }
 
 const WITHOUT_LEADER: &str = "another SCM of this service is running without a leader, so no new cluster is created. Bring a \
-                              majority back, or run `ozone repair recover --scm` on the survivor (docs/recover/recovery.md)";
+                              majority back, or run `ozone repair restore --scm` on the survivor (docs/recover/recovery.md)";
 
 fn is_empty(conf: &Configuration) -> anyhow::Result<bool> {
     Ok(storage::read(conf, &directories::metadata_directory(conf, DB_DIRS)?)?.is_none())
@@ -232,7 +232,7 @@ fn reject_existing_cluster(conf: &Configuration, given: Option<&str>) -> anyhow:
     for (version, cluster) in local_clusters(conf)? {
         if !given.is_some_and(|given| is_same_cluster(given, &cluster)) {
             bail!(
-                "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To rebuild scm.db from the datanodes, run `ozone repair rebuild --clusterid {cluster}`",
+                "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore --clusterid {cluster}`",
                 version.display()
             );
         }

@@ -113,7 +113,7 @@ impl Opening {
         anyhow::ensure!(
             !(is_lost && is_alone) || self.database.exists(),
             "this SCM has run before, but {} and its Raft log are missing. Mount its disk, or run `ozone repair restore \
-             DIR --scm` (docs/recover/recovery.md)",
+             --scm` (docs/recover/recovery.md)",
             self.database.display()
         );
         Ok(is_lost && !is_alone)

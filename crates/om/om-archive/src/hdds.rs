@@ -233,18 +233,30 @@ impl Blocks for Hdds {
     }
 
     async fn list(&self) -> anyhow::Result<Listing> {
-        let HddsSettings { scm, service, is_thorough, .. } = &self.0.settings;
+        self.list_of(&self.0.settings.service).await
+    }
+
+    async fn list_of(&self, service: &str) -> anyhow::Result<Listing> {
+        let HddsSettings { scm, is_thorough, .. } = &self.0.settings;
         // It may not know all replicas yet, and the archive would look incomplete.
         ensure!(*is_thorough || !ask_scm(scm.in_safe_mode()).await?, "SCM is in safe mode");
         let locations = ask_scm(Locations::query(scm)).await?.ok_or(Unsupported)?;
-        let mut listing =
-            Listing { window_dropped_ms: locations.window_dropped_ms, ..Listing::default() };
+        let mut listing = Listing {
+            window_dropped_ms: locations.window_dropped_ms,
+            kept: locations.kept.clone(),
+            ..Listing::default()
+        };
         for (id, datanode) in &locations.datanodes {
             if datanode.is_decommissioned {
                 listing.decommissioned.insert(id.clone());
             } else if datanode.is_alive {
                 listing.datanodes.insert(id.clone());
             }
+        }
+        if *is_thorough {
+            let state = Some(hdds::NodeOperationalState::Decommissioning);
+            let nodes = ask_scm(scm.query_nodes(None, state)).await?;
+            listing.decommissioning.extend(nodes.iter().map(|it| it.node_id.uuid().to_owned()));
         }
         listing
             .other_services

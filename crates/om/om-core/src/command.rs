@@ -21,6 +21,7 @@ pub mod key;
 pub mod multipart;
 mod old_clients;
 mod prefetch;
+pub mod revocations;
 pub mod server;
 pub mod snapshot;
 pub mod tenant;

@@ -1,25 +1,27 @@
-//! Offline recovery of an Ozone Manager: from a backup or the archive, as the lone survivor, or from the other members.
+//! The Ozone Manager's part of `ozone repair restore`: from a backup or the archive, or as the lone survivor.
 
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
+use hdds_client::security::{SecuritySettings, Service};
 use hdds_proto::recovery::{Cause, Epoch};
 use hdds_types::lost_ids;
 use multiraft::{Committed, StateMachine, TermIndex};
-pub use om_archive::Progress;
+pub use om_archive::{Progress, utc};
 use om_core::epoch;
 use om_core::{Agreed, Applied, FeatureLevel, GroupLevel, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
-use ozone_daemon::recovery::{Backup, Repair, require_stopped};
-use ozone_daemon::{diverged, durable, properties, removed};
-use ozone_db::{Batch, Durability, Range, Store};
+use ozone_daemon::recovery::{Backup, LocalState, Member, Peer, Repair, TERMS_PER_SECOND_MAX};
+use ozone_daemon::{durable, properties, removed};
+use ozone_db::{Batch, DbError, Durability, Range, Store};
 use ozone_http::PageClient;
 
 use crate::archive::DEFAULT_MARK;
 pub use crate::archive::fetch::{ArchiveQuery, Archived};
-use crate::ha::Member;
+pub use crate::archive::revoked::{Restored, Revoked};
+pub use crate::archive::survey::Survey;
 use crate::ha::install::ORIGIN;
 use crate::ids::now_ms;
 use crate::reference_scan::scan_all;
@@ -28,10 +30,80 @@ use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::{Storage, group_id};
 use crate::upgrade::LevelHold;
-use crate::{database, identity, init, takeover};
+use crate::{database, ha, identity, init, takeover};
 
-const TERMS_PER_SECOND_MAX: u64 = 1;
-const HOLD: &str = "Nothing is deleted until `ozone admin recovery release`.";
+/// The Ozone Manager of this machine.
+///
+/// # Errors
+/// The configuration is malformed, or names none.
+pub fn member(conf: &Configuration) -> anyhow::Result<Member> {
+    member_of(&Settings::read(conf)?)
+}
+
+fn member_of(settings: &Settings) -> anyhow::Result<Member> {
+    let directory = &settings.directory;
+    let peer = |it: &ha::Member| Peer { node: it.node.clone(), address: it.rpc.to_string() };
+    let log = |service| settings.ratis_directory.join(group_id(service).to_string());
+    let mut logs = vec![log(&*settings.service), log(identity::SERVICE_DEFAULT)];
+    logs.dedup();
+    Ok(Member {
+        daemon: "om",
+        service: settings.service.clone(),
+        own: peer(own(settings)?),
+        peers: settings.members.iter().filter(|it| it.node != settings.node).map(peer).collect(),
+        directory: directory.clone(),
+        logs,
+        attachments: vec![directory.join(SNAPSHOTS), directory.join(ORIGIN)],
+        identity: vec![init::version_path(directory)],
+    })
+}
+
+/// The configuration with the credentials of this Ozone Manager.
+///
+/// # Errors
+/// It is malformed.
+pub fn logged_in(conf: &Configuration) -> anyhow::Result<Configuration> {
+    Ok(SecuritySettings::logged_in(conf, Service::OzoneManager, &Settings::read(conf)?.rpc.host)?)
+}
+
+/// What this Ozone Manager has stored, if anything. With `verifies`, it reads all of the database.
+///
+/// # Errors
+/// Its files cannot be used.
+pub fn local_state(conf: &Configuration, verifies: bool) -> anyhow::Result<Option<LocalState>> {
+    let settings = &Settings::read(conf)?;
+    ozone_daemon::recovery::check(&settings.directory, "om")?;
+    let (mut state, mut last) = (LocalState::default(), None);
+    if let Some(store) = database::look_in(&settings.directory)? {
+        ensure!(
+            epoch::read(&store, "")?.cause() != Cause::Inspection,
+            "this Ozone Manager was restored with --inspect; restore it again without that option"
+        );
+        if verifies {
+            store.verify()?;
+        }
+        (state.has_data, last) = (has_keys(&store)?, Applied::in_store(&store)?.map(|at| at.index));
+    }
+    let (log, group) = (&settings.ratis_directory, group_id(&settings.service));
+    member_of(settings)?.require_log_after(last)?;
+    multiraft::look_behind(log, group, last, &mut |at, _| {
+        last = Some(at.index);
+        ControlFlow::Continue(())
+    })?;
+    let Some(index) = last else { return Ok(None) };
+    state.cluster_id =
+        init::read_version(settings)?.context("om/current/VERSION is missing")?.cluster_id;
+    (state.index, state.is_alone) = (index, settings.members.len() == 1);
+    Ok(Some(state))
+}
+
+/// The last log index of a backup.
+///
+/// # Errors
+/// Its database cannot be opened.
+pub fn index_of(backup: &Backup) -> anyhow::Result<u64> {
+    Ok(database::applied(linked(backup)?.path())?.map_or(0, |at| at.index))
+}
 
 /// Replaces the state of this Ozone Manager by that of a backup, and makes it the only member of its service, in a new epoch. For
 /// `inspection`, that epoch is read-only and stays unknown to SCM.
@@ -42,6 +114,7 @@ pub fn restore(
     conf: &Configuration,
     backup: &Backup,
     inspection: bool,
+    revoked: Option<&Revoked>,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
     let version =
@@ -55,14 +128,14 @@ pub fn restore(
         service: backup.om_service.as_deref(),
         layout: backup.layout_version("om/current/VERSION")?,
         held_level: held.map(|(level, _)| level.number()),
-        first_step: None,
-        index: &|| Ok(database::applied(linked(backup)?.path())?.map_or(0, |at| at.index)),
+        revoked,
+        index: &|| index_of(backup),
         place: &|name, target| backup.copy(name, target),
     };
     install(&Settings::read(conf)?, &source, inspection, repair)
 }
 
-/// As [`restore`], with a state from the archive. `first_step` is what the operator must do before starting the Ozone Manager.
+/// As [`restore`], with a state from the archive.
 ///
 /// # Errors
 /// See [`restore`].
@@ -70,7 +143,7 @@ pub fn restore_archived(
     conf: &Configuration,
     archived: Archived,
     inspection: bool,
-    first_step: Option<&str>,
+    revoked: Option<&Revoked>,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
     let fetched = &archived.fetched;
@@ -84,7 +157,7 @@ pub fn restore_archived(
         service: Some(&fetched.writer.service),
         layout: finalized.max(Some(fetched.layout_version)),
         held_level: fetched.held_level,
-        first_step,
+        revoked,
         index: &|| Ok(fetched.end.index),
         place: &|name, target| {
             let path = fetched.directory.join(name);
@@ -109,8 +182,7 @@ struct Source<'a> {
     archives: bool,
     /// The feature level of an upgrade that was not finalized.
     held_level: Option<u32>,
-    /// What the operator must do before starting the OM.
-    first_step: Option<&'a str>,
+    revoked: Option<&'a Revoked>,
     /// Returns its last log index.
     index: &'a dyn Fn() -> anyhow::Result<u64>,
     /// Puts its directory of this name, if it has one, at the path.
@@ -125,14 +197,13 @@ fn install(
 ) -> anyhow::Result<()> {
     let (own, directory) = (voter(settings)?, &settings.directory);
     let Source { name, cluster_id, layout, .. } = *source;
-    if !repair.is_dry_run() {
-        require_stopped(settings.members.iter().map(named))?;
-    }
     let version = init::version_path(directory);
     let cluster = properties::read_torn(&version)?.and_then(|mut pairs| pairs.remove("clusterID"));
     if let Some(cluster) = cluster.filter(|cluster| cluster != cluster_id) {
+        let has_keys = database::look_in(directory)
+            .and_then(|it| it.map_or(Ok(false), |store| has_keys(&store)));
         ensure!(
-            is_unused(directory),
+            matches!(has_keys, Ok(false)),
             "{} belongs to the cluster {cluster}, the {name} to {cluster_id}. Nothing was changed",
             version.display()
         );
@@ -150,153 +221,107 @@ fn install(
             (source.index)()?
         ));
     }
-    repair.atomically(directory, "om", |repair| {
-        state(settings).iter().chain([&version]).try_for_each(|path| repair.set_aside(path))?;
-        let what = format!("Restoring {}", database::path(directory).display());
-        repair.step(&what, || {
-            (source.place)("om.db", &database::path(directory))?;
-            (source.place)(SNAPSHOTS, &directory.join(SNAPSHOTS))?;
-            let cause = if inspection { Cause::Inspection } else { Cause::Restore };
-            let applied =
-                begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
-            init::write_restored(settings, cluster_id, layout, source.archives)?;
-            if let Some(level) = source.held_level {
-                LevelHold::restore(directory).hold(FeatureLevel::from_number(level))?;
-            }
-            force_sole_member(settings, own, applied)
-        })
+    let (what, mut revocations) =
+        (format!("Restoring {}", database::path(directory).display()), Vec::new());
+    member_of(settings)?.restore(&what, repair, || {
+        (source.place)("om.db", &database::path(directory))?;
+        (source.place)(SNAPSHOTS, &directory.join(SNAPSHOTS))?;
+        revocations = revoke(directory, source.revoked)?;
+        let cause = if inspection { Cause::Inspection } else { Cause::Restore };
+        let applied = begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
+        init::write_restored(settings, cluster_id, layout, source.archives)?;
+        if let Some(level) = source.held_level {
+            LevelHold::restore(directory).hold(FeatureLevel::from_number(level))?;
+        }
+        force_sole_member(settings, own, applied)
     })?;
-    if inspection {
-        repair.note(&format!(
-            "Start the Ozone Manager. It serves the {name} read-only, and changes nothing in SCM: deleted keys stay readable only \
-             while a window or protection keeps their blocks."
-        ));
-        return Ok(());
-    }
-    repair.note(&format!(
-        "Writes after the {name} are lost. Access keys and permissions that were revoked since are valid again: revoke them \
-         once more."
-    ));
-    source.first_step.inspect(|step| repair.note(step));
-    repair.note(&format!(
-        "{}, and run `ozone admin fsck` for the keys whose blocks were deleted since. {HOLD}",
-        next_steps(settings)
-    ));
+    repair.note(&match inspection {
+        true => format!(
+            "This Ozone Manager serves the {name} read-only, and changes nothing in SCM: deleted keys stay readable only while a hold, \
+             the retention time or a protection keeps their blocks."
+        ),
+        false => format!("Writes after the {name} are lost."),
+    });
+    Revoked::report(source.revoked, &revocations, repair);
     Ok(())
 }
 
-/// Whether there is no database, or one of a new service without a bucket, as a start on an empty disk creates it.
-fn is_unused(directory: &Path) -> bool {
-    let (path, mut has_bucket) = (database::path(directory), false);
-    let mut is_new = || {
-        let store = database::look(&path)?;
-        store.visit(tables::BUCKET.def.name, Range::ALL, &mut |_, _| {
-            has_bucket = true;
-            ControlFlow::Break(())
-        })?;
-        anyhow::Ok(!has_bucket && epoch::read(&store, "")?.number == 0)
-    };
-    !path.exists() || is_new().unwrap_or(false)
+fn revoke(directory: &Path, revoked: Option<&Revoked>) -> anyhow::Result<Vec<String>> {
+    let Some(revoked) = revoked else { return Ok(Vec::new()) };
+    revoked.apply(&database::open(directory, database::CACHE_BYTES_SMALL, None)?)
 }
 
-/// Whether this Ozone Manager has a namespace, which a rebuild leaves alone. The result of an interrupted repair is none.
+fn has_rows(store: &dyn Store, table: &'static str) -> Result<bool, DbError> {
+    let mut is_found = false;
+    store.visit(table, Range::ALL, &mut |_, _| {
+        is_found = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(is_found)
+}
+
+fn has_keys(store: &dyn Store) -> Result<bool, DbError> {
+    Ok(has_rows(store, tables::KEY.def.name)? || has_rows(store, tables::FILE.def.name)?)
+}
+
+/// Whether this Ozone Manager has a namespace, which a rebuild leaves alone. A new service without a bucket has none, nor has the
+/// result of an interrupted repair.
 ///
 /// # Errors
 /// The configuration is malformed, or names no Ozone Manager on this machine.
 pub fn has_namespace(conf: &Configuration) -> anyhow::Result<bool> {
     let directory = &Settings::read(conf)?.directory;
-    Ok(ozone_daemon::recovery::check(directory, "om").is_ok() && !is_unused(directory))
-}
-
-/// # Errors
-/// A member of this Ozone Manager's service is running.
-pub fn require_all_stopped(conf: &Configuration) -> anyhow::Result<()> {
-    require_stopped(Settings::read(conf)?.members.iter().map(named))
+    let path = database::path(directory);
+    let is_used = || {
+        let store = database::look(&path)?;
+        anyhow::Ok(
+            has_rows(&store, tables::BUCKET.def.name)? || epoch::read(&store, "")?.number != 0,
+        )
+    };
+    Ok(ozone_daemon::recovery::check(directory, "om").is_ok()
+        && path.exists()
+        && is_used().unwrap_or(true))
 }
 
 /// Makes this Ozone Manager, the last one with a state, the only member of its service.
 ///
 /// # Errors
 /// A member is running, this one has no state or a corrupt one, or the disk failed.
-pub fn recover(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<()> {
+pub fn recover(
+    conf: &Configuration,
+    revoked: Option<&Revoked>,
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
     let settings = &Settings::read(conf)?;
-    let (own, directory) = (voter(settings)?, &settings.directory);
-    require_stopped(settings.members.iter().map(named))?;
-    ozone_daemon::recovery::check(directory, "om")?;
-    let applied = database::applied(directory)?.map(|at| TermIndex::new(at.term, at.index));
-    let group = group_id(&settings.service);
-    ensure!(
-        applied.is_some() || multiraft::has_log(&settings.ratis_directory, group)?,
-        "{} has no namespace; run this on the member that has survived. Nothing was changed",
-        directory.display()
-    );
-    let mut last = applied.map(|at| at.index);
-    multiraft::look_behind(&settings.ratis_directory, group, last, &mut |at, _| {
-        last = Some(at.index);
-        ControlFlow::Continue(())
-    })?;
-    if applied.is_some() {
-        let epoch = epoch::read(&database::look(&database::path(directory))?, &settings.service)?;
-        ensure!(
-            epoch.cause() != Cause::Inspection,
-            "this Ozone Manager was restored with --inspect; restore it again without that option. Nothing was changed"
-        );
-    }
-    repair.atomically(directory, "om", |repair| {
-        repair.step("Applying the Raft log to om.db", || replay(conf, settings))?;
-        let log = settings.ratis_directory.join(group.to_string());
-        [log, removed::marker(directory, "om")]
-            .iter()
-            .try_for_each(|path| repair.set_aside(path))?;
-        repair.step(
-            &format!("Making {} the only member of {}", settings.node, settings.service),
-            || {
-                force_sole_member(
-                    settings,
-                    own,
-                    begin_epoch(directory, &settings.service, Cause::Recover)?,
-                )
-            },
+    let (own, directory, mut revocations) = (voter(settings)?, &settings.directory, Vec::new());
+    let state = local_state(conf, false)?.with_context(|| {
+        format!(
+            "{} has no namespace; run this on the member that has survived. Nothing was changed",
+            directory.display()
         )
     })?;
+    let begin = || {
+        revocations = revoke(directory, revoked)?;
+        force_sole_member(settings, own, begin_epoch(directory, &settings.service, Cause::Recover)?)
+    };
+    member_of(settings)?.recover(repair, || replay(conf, settings), begin)?;
     repair.note(&format!(
-        "{} has the log up to entry {}. If it was down or behind when the others were lost, the writes after that are lost. \
-         {}, and run `ozone admin fsck`. {HOLD}",
-        settings.node,
-        last.unwrap_or(0),
-        next_steps(settings)
+        "{} has the log up to entry {}. If it was down or behind when the others were lost, the writes after that are lost.",
+        settings.node, state.index
     ));
+    if revoked.is_some() {
+        Revoked::report(revoked, &revocations, repair);
+    }
     Ok(())
 }
 
-/// Sets the state of this Ozone Manager aside, so that it gets that of the leader.
-///
-/// # Errors
-/// It is running or has no peers, or the disk failed.
-pub fn reset(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<()> {
-    let settings = &Settings::read(conf)?;
-    ensure!(
-        settings.members.len() > 1,
-        "this Ozone Manager has no peers to get its state from; use `ozone repair restore DIR --om`"
-    );
-    require_stopped([named(own(settings)?)])?;
-    set_state_aside(settings, repair)?;
-    repair.note("Start it with `ozone om --bootstrap`.");
-    Ok(())
-}
-
-/// Moves the state of a removed member aside, so that it can be bootstrapped.
+/// Moves the state of a removed member aside, so that it can be bootstrapped. It stays in its cluster.
 pub(crate) fn reset_if_removed(settings: &Settings) -> anyhow::Result<()> {
     if !removed::marker(&settings.directory, "om").try_exists()? {
         return Ok(());
     }
-    set_state_aside(settings, &mut Repair::new(false, &mut |line| tracing::info!("{line}")))
-}
-
-fn set_state_aside(settings: &Settings, repair: &mut Repair<'_>) -> anyhow::Result<()> {
-    repair.atomically(&settings.directory, "om", |repair| {
-        state(settings).iter().try_for_each(|path| repair.set_aside(path))
-    })
+    let member = Member { identity: Vec::new(), ..member_of(settings)? };
+    member.reset(&mut Repair::new(false, &mut |line| tracing::info!("{line}")))
 }
 
 /// Visits every block reference in a backup, and returns the read errors. Does blocking I/O.
@@ -314,13 +339,12 @@ pub fn scan_backup(
     })
 }
 
-fn linked(backup: &Backup) -> anyhow::Result<tempfile::TempDir> {
+pub(crate) fn linked(backup: &Backup) -> anyhow::Result<tempfile::TempDir> {
     let links = tempfile::tempdir()?;
     backup.link(links.path())?;
     Ok(links)
 }
 
-/// Applies the entries that the tables lack, committed or not: no other log is left that could contradict them.
 fn replay(conf: &Configuration, settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
     database::recover(&settings.directory)?;
@@ -337,12 +361,12 @@ fn replay(conf: &Configuration, settings: &Settings) -> anyhow::Result<()> {
     Ok(om_core::parts::export(&**installer.tables.get().store())?)
 }
 
-fn own(settings: &Settings) -> anyhow::Result<&Member> {
+fn own(settings: &Settings) -> anyhow::Result<&ha::Member> {
     let own = settings.members.iter().find(|member| member.node == settings.node);
     own.context("the service does not list this node")
 }
 
-fn voter(settings: &Settings) -> anyhow::Result<&Member> {
+fn voter(settings: &Settings) -> anyhow::Result<&ha::Member> {
     let own = own(settings)?;
     ensure!(
         !own.is_listener,
@@ -350,25 +374,6 @@ fn voter(settings: &Settings) -> anyhow::Result<&Member> {
         own.node
     );
     Ok(own)
-}
-
-fn named(member: &Member) -> (&str, String) {
-    (&member.node, member.rpc.to_string())
-}
-
-/// Returns the paths of the database, snapshots, Raft logs and markers, which a reset or restore
-/// moves aside.
-fn state(settings: &Settings) -> Vec<PathBuf> {
-    let directory = &settings.directory;
-    let logs = [&*settings.service, identity::SERVICE_DEFAULT]
-        .map(|service| settings.ratis_directory.join(group_id(service).to_string()));
-    let database = database::path(directory);
-    let replaced = database.with_added_extension("replaced");
-    let mut paths = vec![database, replaced, directory.join(SNAPSHOTS), directory.join(ORIGIN)];
-    paths.extend(logs.into_iter().chain(diverged::markers(directory, "om")));
-    paths.push(removed::marker(directory, "om"));
-    paths.dedup();
-    paths
 }
 
 /// Moves the log index beyond any that the service has used, and names the new epoch after it.
@@ -386,6 +391,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     if cause != Cause::Recover {
         deletion::forget_open_keys(store, &mut batch)?;
     }
+    crate::archive::Origin::read(store)?.put_next(old_index, at.index, now, &mut batch);
     GroupLevel::keep_valid(store, old_index, at.index, &mut batch);
     om_core::usage::invalidate(&mut batch);
     om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
@@ -396,18 +402,13 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     Ok(TermIndex::new(at.term, at.index))
 }
 
-fn force_sole_member(settings: &Settings, own: &Member, applied: TermIndex) -> anyhow::Result<()> {
+fn force_sole_member(
+    settings: &Settings,
+    own: &ha::Member,
+    applied: TermIndex,
+) -> anyhow::Result<()> {
     let (log, group) = (&settings.ratis_directory, group_id(&settings.service));
     durable::create_directory(log)?;
     multiraft::force_sole_member(log, group, own.peer(), Some(applied))?;
     Ok(())
-}
-
-fn next_steps(settings: &Settings) -> &'static str {
-    match settings.members.len() {
-        1 => "Start the Ozone Manager",
-        _ => {
-            "Start this Ozone Manager; on each of the others run `ozone repair reset --om` if it has files, then `ozone om --bootstrap`"
-        }
-    }
 }

@@ -169,8 +169,7 @@ async fn start_server(
         // Adding a group that exists but failed to open retries it and returns the cause.
         raft.add_group(group, peers).await.with_context(|| {
             format!(
-                "the Raft log in {} cannot be used with {}; replace this member with `ozone repair reset --om`, or \
-                 restore it from a backup (docs/recover/recovery.md)",
+                "the Raft log in {} cannot be used with {}; run `ozone repair restore --om` (docs/recover/recovery.md)",
                 settings.ratis_directory.display(),
                 settings.directory.join("om.db").display()
             )

@@ -24,6 +24,8 @@ pub const POLICY: &str = "s3.policy";
 pub const BUCKET_ACL: &str = "s3.acl";
 /// The bucket property that holds the Block Public Access configuration.
 pub const PUBLIC_ACCESS_BLOCK: &str = "s3.public-access-block";
+/// The bucket property that holds the Object Ownership configuration.
+pub const OWNERSHIP_CONTROLS: &str = "s3.ownership-controls";
 /// The key property that holds the S3 ACL; `private` if it is absent.
 pub const OBJECT_ACL: &str = "Canned-ACL";
 

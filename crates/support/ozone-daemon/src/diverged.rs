@@ -38,7 +38,7 @@ pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
             reason => reason?,
         };
         bail!(
-            "this member has diverged from the majority: {}. Run `ozone repair reset --{service}`, which keeps its \
+            "this member has diverged from the majority: {}. Run `ozone repair restore --{service}`, which keeps its \
              database for analysis, then `ozone {service} --bootstrap`. (To serve these rows all the same, remove {})",
             reason.trim_end(),
             path.display()
@@ -57,7 +57,7 @@ mod tests {
         check(directory.path(), "om").unwrap();
         note(directory.path(), "om", "rows of keyTable differ").unwrap();
         let error = check(directory.path(), "om").unwrap_err().to_string();
-        assert!(error.contains("keyTable differ. Run `ozone repair reset --om`"), "{error}");
+        assert!(error.contains("keyTable differ. Run `ozone repair restore --om`"), "{error}");
         check(directory.path(), "scm").unwrap();
     }
 

@@ -8,10 +8,10 @@
 //! - [`location`]: entries of disk lists: paths, URIs and storage types.
 //! - [`durable`]: small files and new directories that survive a power cut.
 //! - [`discard`]: the one checked way to remove a database or a checkpoint.
-//! - [`archive`], [`exchange`]: transfer a database between members of a Raft group, and install
+//! - [`archive`], [`exchange`], [`install`]: transfer a database between members of a Raft group, and install
 //!   it.
 //! - [`diverged`]: keeps a member whose database has diverged from starting.
-//! - [`recovery`]: the steps of `ozone repair restore`, `recover` and `reset`.
+//! - [`recovery`]: the steps of `ozone repair restore`.
 //! - [`release`]: the version and commit that this process runs.
 //! - [`permissions`]: restricts directories to their owner.
 //! - [`properties`]: Java properties text, the format of `VERSION` and `raft-meta` files.
@@ -25,6 +25,7 @@ pub mod diverged;
 pub mod durable;
 pub mod exchange;
 mod host;
+pub mod install;
 pub mod limits;
 pub mod location;
 pub mod logging;

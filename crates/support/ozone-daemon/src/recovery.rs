@@ -1,23 +1,24 @@
 //! What the offline recovery of an Ozone Manager and of an SCM have in common.
 //!
-//! Nothing is removed: what a repair replaces is renamed to `NAME.before-TIME`. A marker file keeps the daemon from starting
-//! on the result of an interrupted repair.
+//! Nothing is removed: what a repair replaces is renamed to `NAME.before-TIME`. A journal keeps the daemon from starting
+//! on the result of an interrupted repair, and lets the next repair undo it. Start reading at [`Member`].
 
 #![expect(unsafe_code, reason = "rustix lacks lockf")]
 
+mod journal;
+mod member;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 
+pub use self::journal::check;
+pub use self::member::{LocalState, Member, Peer, TERMS_PER_SECOND_MAX};
 use crate::exchange::sync_directory;
 use crate::{durable, permissions, properties};
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The part of a backup that belongs to one kind of daemon.
 #[derive(Clone, Debug)]
@@ -144,26 +145,6 @@ impl<'a> Repair<'a> {
                 .with_context(|| format!("failed to rename {}", path.display()))
         })
     }
-
-    /// Runs steps between which the daemon `service` must not start.
-    ///
-    /// # Errors
-    /// Those of `steps`: the daemon then does not start before a repair has succeeded.
-    pub fn atomically(
-        &mut self,
-        directory: &Path,
-        service: &str,
-        steps: impl FnOnce(&mut Self) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        if self.is_dry_run {
-            return steps(self);
-        }
-        require_unlocked(&directory.join(format!("{service}.db")))?;
-        let marker = marker(directory, service);
-        durable::replace(&marker, self.suffix.as_bytes())?;
-        steps(self)?;
-        Ok(durable::remove(&marker)?)
-    }
 }
 
 /// Fails if another process has a database open. Its daemon may listen on other ports than those of the repair's configuration.
@@ -196,84 +177,5 @@ pub fn lock_private_directory(directory: &Path, name: &str) -> std::io::Result<O
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(error),
-    }
-}
-
-fn marker(directory: &Path, service: &str) -> PathBuf {
-    directory.join(format!("{service}-repair-unfinished"))
-}
-
-/// Whether the daemon `service` may start in this directory.
-///
-/// # Errors
-/// A repair was interrupted.
-pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
-    let marker = marker(directory, service);
-    ensure!(
-        !marker.try_exists()?,
-        "an `ozone repair` of {} was interrupted. Repeat a restore or reset; before you repeat a recover, move back the files \
-         with the suffix in {}, and remove that file",
-        directory.display(),
-        marker.display()
-    );
-    Ok(())
-}
-
-/// Checks that none of these members, each a name and a `host:port`, accepts connections.
-///
-/// # Errors
-/// One is running.
-pub fn require_stopped<'a>(
-    members: impl IntoIterator<Item = (&'a str, String)>,
-) -> anyhow::Result<()> {
-    for (name, address) in members {
-        let mut resolved = address.to_socket_addrs().into_iter().flatten();
-        if resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok()) {
-            bail!("{name} is running at {address}; stop it first. Nothing was changed");
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entries(directory: &Path) -> Vec<String> {
-        let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
-        names.map(|name| name.into_string().unwrap()).collect()
-    }
-
-    #[test]
-    fn a_dry_run_reports_its_steps_and_changes_nothing() {
-        let home = tempfile::tempdir().unwrap();
-        let database = home.path().join("om.db");
-        fs::create_dir(&database).unwrap();
-        let mut lines = Vec::new();
-        Repair::new(true, &mut |line| lines.push(line.to_owned()))
-            .atomically(home.path(), "om", |repair| repair.set_aside(&database))
-            .unwrap();
-        assert_eq!(entries(home.path()), ["om.db"]);
-        assert!(matches!(&lines[..], [line] if line.starts_with("[dry run] Keeping")), "{lines:?}");
-    }
-
-    #[test]
-    fn an_interrupted_repair_keeps_its_daemon_from_starting_until_it_is_repeated() {
-        let home = tempfile::tempdir().unwrap();
-        let mut ignore = |_: &str| ();
-        let mut repair = Repair::new(false, &mut ignore);
-        repair.atomically(home.path(), "om", |_| bail!("the disk is full")).unwrap_err();
-        check(home.path(), "om").unwrap_err();
-        check(home.path(), "scm").unwrap();
-        repair.atomically(home.path(), "om", |_| Ok(())).unwrap();
-        check(home.path(), "om").unwrap();
-    }
-
-    #[test]
-    fn a_running_member_is_named() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let error = require_stopped([("om2", address)]).unwrap_err().to_string();
-        assert!(error.starts_with("om2 is running"), "{error}");
     }
 }

@@ -31,8 +31,8 @@ pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
         reason => reason?,
     };
     bail!(
-        "this member is no longer part of its service: {}. To join again, run `ozone repair reset --{service}`, then \
-         `ozone {service} --bootstrap`. To make its state that of the service instead, stop all members and run `ozone repair recover --{service}` here",
+        "this member is no longer part of its service: {}. To join again, run `ozone repair restore --{service}`, then \
+         `ozone {service} --bootstrap`. To make its state that of the service instead, stop all members and run `ozone repair restore --{service} --state 1` here",
         reason.trim_end()
     )
 }
@@ -47,7 +47,7 @@ mod tests {
         note(directory.path(), "om", "it was decommissioned").unwrap();
         let error = check(directory.path(), "om").unwrap_err().to_string();
         assert!(
-            error.contains("decommissioned. To join again, run `ozone repair reset --om`"),
+            error.contains("decommissioned. To join again, run `ozone repair restore --om`"),
             "{error}"
         );
         check(directory.path(), "scm").unwrap();

@@ -73,7 +73,7 @@ impl Suspension {
     }
 
     pub(crate) fn suspend_for_rival(&self, cause: &str) {
-        let reason = format!("suspended: {cause}. See \"Two leaders\" in docs/recover/recovery.md");
+        let reason = format!("suspended: {cause}. See \"Two leaders\" in docs/recover/members.md");
         tracing::error!("this member is {reason}");
         self.state.send_modify(|state| (state.reason, state.has_rival) = (Some(reason), true));
     }
@@ -102,7 +102,7 @@ impl Suspension {
             } else {
                 let reason = format!(
                     "suspended: the members have diverged and no majority agrees ({}). Start the members that are down; \
-                     if that does not help, see \"Diverged members\" in docs/recover/recovery.md",
+                     if that does not help, see \"Diverged members\" in docs/recover/members.md",
                     differences.join("; ")
                 );
                 tracing::error!("this member is {reason}");

@@ -543,6 +543,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "ozone-repair",
         &[
             "backup",
+            "cluster-status",
             "datanode",
             "hdds-client",
             "hdds-security",

@@ -76,7 +76,7 @@ fn recover(
         (Folder::new(conf, &folder.join("sub-ca"))?, Folder::new(conf, &folder.join("ca"))?);
     let key = sub_ca.store.key()?.with_context(|| {
         format!(
-            "{} has no private key, and scm.db holds none. Use `ozone repair reset --scm` or `restore`",
+            "{} has no private key, and scm.db holds none. Use `ozone repair restore --scm`",
             folder.join("sub-ca").display()
         )
     })?;

@@ -1,12 +1,10 @@
 //! Repairs of the files of a stopped daemon, and what they share (`RepairTool`).
 
-mod archive;
 pub mod certificates;
 mod database;
 pub mod fso_tree;
 pub mod ldb;
-pub mod members;
-pub mod rebuild;
+pub mod restore;
 pub mod skip_transaction;
 pub mod snapshot;
 pub mod transaction_info;

@@ -93,7 +93,7 @@ fn skip(args: &SkipArgs, repair: &mut Repair<'_>) -> anyhow::Result<()> {
     )?;
     repair.note(&format!(
         "Skip entry {index} on every OM that has it before you start any. If one has applied it, its tables differ from \
-         those of the others: run `ozone repair reset --om` on the OMs that fail instead (docs/recover/repair.md)."
+         those of the others: run `ozone repair restore --om` on the OMs that fail instead (docs/recover/repair.md)."
     ));
     Ok(())
 }
@@ -128,7 +128,7 @@ fn find_entry(segment: &[u8], index: u64) -> anyhow::Result<(Range<usize>, LogEn
             Frame::Entry { body, length } => (body, length),
             Frame::End => bail!("the segment has no entry {index}. Nothing was changed"),
             Frame::Short { .. } | Frame::Bad(_) => bail!(
-                "the segment is corrupt at byte {offset}; use `ozone repair reset --om`. Nothing was changed"
+                "the segment is corrupt at byte {offset}; use `ozone repair restore --om`. Nothing was changed"
             ),
         };
         if format::peek(body)?.1 == index {

@@ -100,7 +100,7 @@ fn update(daemon: &Daemon, args: &UpdateArgs, repair: &mut Repair<'_>) -> anyhow
         let effect = if new.index > old.index { "skip" } else { "apply again" };
         repair.note(&format!(
             "This {name} will {effect} the log entries {} to {}. Unless they have no effect, its tables then differ from \
-             those of the other members: run `ozone repair recover --{}` here, and reset them (docs/recover/repair.md).",
+             those of the other members: run `ozone repair restore --{} --state 1` here, and replace them (docs/recover/repair.md).",
             old.index.min(new.index) + 1,
             old.index.max(new.index),
             name.to_lowercase()

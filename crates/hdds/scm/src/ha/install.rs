@@ -35,8 +35,6 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the Raft configuration that names the leader. It comes with the leader's
 /// first message.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a failed installation, because the leader repeats its request at once.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The largest checkpoint message accepted, in bytes. Java Ozone sends parts of 1 MiB; Ozonide's
 /// are a little longer.
 const MESSAGE_BYTES_MAX: usize = 33 << 20;
@@ -50,31 +48,25 @@ pub async fn install(
     ha: HaManager,
     leader: PeerId,
 ) -> anyhow::Result<TermIndex> {
-    let installed = try_install(machine, ha, &leader.to_string()).await;
-    if installed.is_err() {
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
-    installed
+    let leader = &leader.to_string();
+    ozone_daemon::install::attempt(leader, try_install(machine, ha, leader)).await
 }
 
 async fn try_install(
     machine: Arc<Machine>,
     ha: HaManager,
     leader: &str,
-) -> anyhow::Result<TermIndex> {
+) -> anyhow::Result<(TermIndex, u64)> {
     let source = source(&ha, leader).await?;
-    let begun = Instant::now();
     let folder = machine.directory().join(FOLDER);
     discard(&folder, Reason::Download, &machine.database())?;
-    fetch(&source, &folder, &machine.dialer()).await?;
+    let received = fetch(&source, &folder, &machine.dialer()).await?;
     let at = tasks::spawn_blocking(move || {
         let at = machine.exchange(&folder)?;
         discard(&folder, Reason::Download, &machine.database())?;
         anyhow::Ok(at)
     });
-    let at = at.await??;
-    tracing::info!(leader, %at, took = ?begun.elapsed(), "installed the leader's checkpoint");
-    Ok(at)
+    Ok((at.await??, received))
 }
 
 /// Returns the gRPC address at which the leader serves checkpoints.
@@ -95,7 +87,7 @@ async fn source(ha: &HaManager, leader: &str) -> anyhow::Result<HostPort> {
     }
 }
 
-async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Result<()> {
+async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Result<u64> {
     std::fs::create_dir_all(folder)?;
     let broken = || format!("failed to download a checkpoint from the SCM at {source}");
     let endpoint = Endpoint::from_shared(format!("http://{source}"))?;
@@ -111,6 +103,7 @@ async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Res
     let (pieces, rest) = mpsc::channel(PIECES_MAX);
     let target = folder.to_owned();
     let unpacking = tasks::spawn_blocking(move || unpack(Pieces::new(rest), &target));
+    let mut received = 0;
     loop {
         let part = match timeout(SILENCE_TIMEOUT, parts.message()).await {
             Ok(Ok(None)) => break,
@@ -118,13 +111,14 @@ async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Res
             Ok(Err(status)) => Err(io::Error::other(status)),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the download timed out")),
         };
+        received += part.as_ref().map_or(0, |data| data.len() as u64);
         let is_end = part.is_err();
         if pieces.send(part).await.is_err() || is_end {
             break;
         }
     }
     drop(pieces);
-    unpacking.await?.with_context(broken)
+    unpacking.await?.with_context(broken).map(|()| received)
 }
 
 fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<()> {

@@ -285,7 +285,7 @@ impl Reader {
             }
             (Some(oldest), ..) if oldest > wanted.until_ms() => {
                 format!(
-                    "the archive has no state before {}; see ozonide.om.archive.window",
+                    "the archive has no state before {}; see ozonide.recovery.retention",
                     utc(oldest)
                 )
             }
@@ -341,7 +341,7 @@ fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<O
     };
     ensure!(
         last.is_some() || epochs.is_empty(),
-        "several histories of the service ran at the same time, as after a trial restore. Choose one with --epoch: {}",
+        "several histories of the service ran at the same time, as after a trial restore. Choose one with --state or --epoch: {}",
         epochs.iter().map(line).collect::<Vec<_>>().join("; ")
     );
     Ok(last)

@@ -4,6 +4,7 @@
 
 use super::choice::{Candidate, NAMED_MAX, Plan, Wanted};
 use crate::catalog::{Catalog, Link};
+use crate::kept::KeptTimes;
 use crate::utc;
 
 /// Members write the same change to their databases within this time.
@@ -22,6 +23,7 @@ impl Plan<'_> {
         self.weigh_rejected(catalog, chosen, wanted);
         self.awaited.extend(catalog.listing.unlisted.iter().take(NAMED_MAX).cloned());
         self.awaited.extend(absent_datanodes(catalog, chosen, wanted));
+        self.awaited.extend(absent_successors(catalog, chosen, wanted));
         self.doubts.extend(outside_window(catalog, chosen, wanted));
         self.doubts.extend(within_gap(catalog, candidates, chosen, wanted));
         self.doubts.extend(disabled(catalog, chosen));
@@ -85,33 +87,44 @@ fn absent_datanodes(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) 
     })
 }
 
-/// The window that counts is the shortest since the wanted time, not the one that is set now.
-fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
-    let at_ms = wanted.at_ms?;
-    let later: Vec<_> =
-        catalog.links().filter(|it| it.log.start.index > chosen.end.index).collect();
-    let windows =
-        later.iter().chain(chosen.is_cut().then_some(&chosen.last)).map(|it| it.log.window_ms);
-    let noted = catalog.links().map(|it| it.log.notes.window_dropped_ms);
-    let (window_ms, dropped_ms) =
-        (windows.min()?, noted.fold(catalog.listing.window_dropped_ms, u64::max));
-    if at_ms < dropped_ms {
-        return Some(format!(
-            "`ozone admin recovery unprotect` has freed the blocks of keys that were deleted before {}",
-            utc(dropped_ms)
-        ));
-    }
-    (at_ms.saturating_add(window_ms) < wanted.now_ms).then(|| {
+/// A log that has moved to other datanodes need not name them, so those that it has left are no witnesses of its end.
+fn absent_successors(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
+    let listing = &catalog.listing;
+    let has_left = |id: &&String| {
+        listing.decommissioned.contains(*id) || listing.decommissioning.contains(*id)
+    };
+    let (left, all) = (chosen.datanodes.iter().filter(has_left).count(), chosen.datanodes.len());
+    let witnesses = listing.datanodes.iter().filter(|id| !has_left(id)).count();
+    // Decommissioning leaves enough datanodes for all replicas, and a majority of them must be here.
+    (left > 0 && witnesses <= wanted.absent_max && !chosen.is_cut()).then(|| {
         format!(
-            "{} is outside ozonide.om.archive.window, which was {} s, so keys that were deleted since may have lost their blocks",
-            utc(at_ms),
-            window_ms / 1_000
+            "{left} of its {all} datanodes are out of service, and the newer datanodes are absent"
         )
     })
 }
 
+/// A state that nothing has followed needs no deleted block.
+fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
+    let (at_ms, kept) = (wanted.at_ms?, KeptTimes::of(catalog));
+    let is_followed =
+        chosen.is_cut() || catalog.links().any(|it| it.log.start.index > chosen.end.index);
+    if !is_followed || kept.spans(wanted.now_ms).iter().any(|span| span.contains(&at_ms)) {
+        return None;
+    }
+    Some(match at_ms < kept.dropped_ms {
+        true => format!(
+            "`ozone admin recovery expire` has freed the blocks of keys that were deleted before {}",
+            utc(kept.dropped_ms)
+        ),
+        false => format!(
+            "{} is outside ozonide.recovery.retention, so keys that were deleted since may have lost their blocks",
+            utc(at_ms)
+        ),
+    })
+}
+
 fn disabled(catalog: &Catalog, chosen: &Candidate<'_>) -> Option<String> {
-    let since = utc(catalog.disabled_ms(chosen.last.log.stream)?);
+    let since = utc(catalog.disabled_ms(chosen.last.log.stream).filter(|_| !chosen.is_cut())?);
     Some(format!("it was disabled at {since}; it lacks later changes, which may have freed blocks"))
 }
 

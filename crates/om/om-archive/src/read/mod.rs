@@ -1,8 +1,10 @@
 //! Reads an archive: `choice.rs` decides what to restore, `doubts.rs` questions that, and `fetch.rs` builds a database of it.
+//! `later.rs` reads the changes that the restored state lacks.
 
 mod choice;
 mod doubts;
 mod fetch;
+mod later;
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use prost::Message;
 pub use choice::{StreamSummary, Wanted};
 pub use fetch::{Fetched, Progress, Target};
 
-use crate::blocks::Blocks;
+use crate::blocks::{Blocks, Listing};
 use crate::catalog::{Catalog, Link};
 use crate::format::{Base, BlockRef, Entry, Extent, Manifest, decompress};
 use crate::seal::Keys;
@@ -40,7 +42,16 @@ pub(crate) struct Unreadable {
 
 impl Reader {
     pub(crate) async fn catalog(&self) -> anyhow::Result<Catalog> {
-        let (listing, Self { service, keys, .. }) = (self.blocks.list().await?, self.clone());
+        let mut catalog = self.open_labels(self.blocks.list().await?, &self.service).await?;
+        if let Some(former) = catalog.former_service().cloned() {
+            let listing = self.blocks.list_of(&former.id).await?;
+            catalog.take_over(&self.service, &former, self.open_labels(listing, &former.id).await?);
+        }
+        Ok(catalog)
+    }
+
+    async fn open_labels(&self, listing: Listing, service: &str) -> anyhow::Result<Catalog> {
+        let (service, keys) = (service.to_owned(), self.keys.clone());
         Ok(tasks::spawn_blocking(move || Catalog::new(listing, &service, &keys)).await?)
     }
 

@@ -113,7 +113,7 @@ pub(super) fn with_volume(
 }
 
 /// The owner's volume list with this volume removed.
-fn without_volume(
+pub(super) fn without_volume(
     ns: &Namespace<'_>,
     owner: &str,
     volume: &str,

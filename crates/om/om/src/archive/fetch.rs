@@ -12,7 +12,7 @@ use hdds_client::scm::{ScmBlockClient, ScmClient};
 use hdds_client::security::{ScmSecurityClient, SecretKeySource, SecuritySettings, Service};
 use hdds_client::{BlockSettings, Datanodes};
 use hdds_proto::recovery::{Command, METHOD, Request, Response, Retain};
-use om_archive::{Fetched, Hdds, HddsSettings, Progress, Target, Wanted};
+use om_archive::{Fetched, Hdds, HddsSettings, Progress, Reader, Target, Wanted};
 use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
@@ -131,6 +131,44 @@ impl Archived {
     }
 }
 
+/// Access to the archive that a query names.
+pub(super) struct Connection {
+    pub scm: ScmClient,
+    pub reader: Reader,
+    pub cluster_id: String,
+    own: Hdds,
+    _renewal: Option<AbortOnDropHandle<()>>,
+}
+
+impl Connection {
+    pub async fn open(conf: &Configuration, query: &ArchiveQuery) -> anyhow::Result<Self> {
+        let settings = Settings::read(conf)?;
+        let (access, renewal) = connect(conf, &settings).await?;
+        let cluster_id = access.scm.get_scm_info().await.context("failed to reach SCM")?.cluster_id;
+        let bare = |id: &str| id.trim().trim_start_matches("CID-").to_ascii_lowercase();
+        ensure!(
+            query.cluster_id.as_ref().is_none_or(|wanted| bare(wanted) == bare(&cluster_id)),
+            "the running SCM belongs to another cluster, {cluster_id}. If it was initialized by mistake, stop it and repeat this command"
+        );
+        let mut service = query.service.clone().unwrap_or_else(|| settings.service.clone());
+        let (scm, mut own) = (access.scm.clone(), Hdds::new(access));
+        if query.service.is_none() && query.accepts_any_service {
+            let mut listing = om_archive::Blocks::list(&own).await?;
+            if listing.blocks.is_empty() && listing.other_services.len() == 1 {
+                service = listing.other_services.pop_first().unwrap_or(service);
+            }
+        }
+        own = own.of_service(&service);
+        Ok(Self {
+            scm,
+            reader: super::reader(conf, &service, &own)?,
+            cluster_id,
+            own,
+            _renewal: renewal,
+        })
+    }
+}
+
 async fn fetch(
     conf: &Configuration,
     query: &ArchiveQuery,
@@ -143,24 +181,12 @@ async fn fetch(
     let folder = query.directory.as_ref().unwrap_or(&settings.directory).join(FOLDER);
     let lock = (!query.is_dry_run).then(|| lock(&folder)).transpose();
     let lock = lock.with_context(|| format!("failed to use {}", folder.display()))?;
-    let (access, _renewal) = connect(conf, &settings).await?;
-    let cluster_id = access.scm.get_scm_info().await.context("failed to reach SCM")?.cluster_id;
-    let bare = |id: &str| id.trim().trim_start_matches("CID-").to_ascii_lowercase();
-    ensure!(
-        query.cluster_id.as_ref().is_none_or(|wanted| bare(wanted) == bare(&cluster_id)),
-        "the running SCM belongs to another cluster, {cluster_id}. If it was initialized by mistake, stop it and repeat this command"
-    );
-    let mut service = query.service.clone().unwrap_or_else(|| settings.service.clone());
-    let (scm, mut own) = (access.scm.clone(), Hdds::new(access));
-    if query.service.is_none() && query.accepts_any_service {
-        let mut listing = om_archive::Blocks::list(&own).await?;
-        if listing.blocks.is_empty() && listing.other_services.len() == 1 {
-            service = listing.other_services.pop_first().unwrap_or(service);
-        }
-    }
-    own = own.of_service(&service);
+    let Connection { scm, own, reader, cluster_id, _renewal } =
+        Connection::open(conf, query).await?;
     if query.extends_window && query.at_ms.is_some() && !query.is_dry_run {
-        extend_window(&scm, &service).await.context("failed to extend the archive's window")?;
+        extend_window(&scm, &reader.service)
+            .await
+            .context("failed to extend the archive's window")?;
     }
     let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
     let absent_max = settings.archive.replication.required_nodes() / 2;
@@ -177,7 +203,7 @@ async fn fetch(
         report,
     };
     let wanted = Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
-    let fetched = super::reader(conf, &service, &own)?.fetch(&wanted, &target).await?;
+    let fetched = reader.fetch(&wanted, &target).await?;
     ensure!(
         fetched.cluster_id == cluster_id,
         "the archive is of the cluster {}, but SCM of {cluster_id}",

@@ -6,30 +6,39 @@
 //! | `member` | what is archived of this OM |
 //! | `leader` | how a follower learns what the leader has archived |
 //! | `tokens` | access to the blocks in a secure cluster |
-//! | `admin` | the requests of administrators, and what `status` and the metrics show |
+//! | `admin` | the requests of administrators |
+//! | `report` | what `status` and the metrics show |
+//! | `origin` | which state a restore has taken |
 //! | `fetch` | the archive as a stopped OM's commands read it |
 
 mod admin;
 pub(crate) mod fetch;
 mod leader;
 mod member;
+mod origin;
+mod report;
+pub(crate) mod revoked;
 mod settings;
+pub(crate) mod survey;
 mod tokens;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hdds_client::scm::ScmClient;
-use hdds_proto::recovery::Sender;
-use om_archive::{Archiver, Hdds, HddsSettings, Keys, Reader, Status};
+use futures_util::future::join;
+use hdds_client::scm::{ScmClient, ScmError};
+use hdds_proto::recovery::{Command, Retain, Sender};
+use om_archive::{Archiver, Hdds, HddsSettings, Reader, Status, Unsupported};
 use ozone_config::Configuration;
 use ozone_daemon::tasks;
+use ozone_http::diagnosis::NoArchive;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use leader::ARCHIVED_INDEX;
 pub(crate) use member::Recording;
+pub(crate) use origin::Origin;
 pub(crate) use settings::{ArchiveSettings, DEFAULT_MARK, archives_by_default};
 
 use crate::database;
@@ -47,6 +56,10 @@ const DELETION_WAIT: Duration = Duration::from_secs(10);
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 /// The pause before a disabled archive is marked again after a failure.
 const MARK_PAUSE: Duration = Duration::from_secs(2);
+/// How often the leader checks whether a disabled archive has expired, unless an administrator has given up states.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How often a member with such work checks whether it leads.
+const LEADER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The archive of this OM's service. It can be examined even if this OM does not write to it.
 pub(crate) struct Archive {
@@ -79,12 +92,6 @@ impl Archive {
             sender: Arc::new(move || Ok(Sender { epoch: Some(history.epoch()?) }.encode_to_vec())),
             is_thorough: false,
         });
-        if settings.archive.is_default && !settings.archive.is_enabled {
-            tracing::warn!(
-                "the namespace is not archived: a secure cluster needs {} for that (docs/recover/archive.md)",
-                Keys::SETTING
-            );
-        }
         let reader = reader(conf, &settings.service, &blocks)?;
         let member = Arc::new(OwnMember {
             settings: settings.clone(),
@@ -110,12 +117,18 @@ impl Archive {
     /// Archives until `stop` is cancelled, and briefly afterwards for the last changes.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let Some(archiver) = &self.archiver else {
+            if let Some(NoArchive { cause, advice: Some(advice), .. }) = self.absence() {
+                tracing::warn!("the namespace is not archived: {cause}; {advice}");
+            }
             let marking = async {
                 while let Err(error) = self.mark_disabled().await {
                     tracing::debug!(
                         "failed to mark the archive as disabled; will retry: {error:#}"
                     );
                     tokio::time::sleep(MARK_PAUSE).await;
+                }
+                if self.member.settings.archive.is_decided {
+                    self.expire_disabled().await;
                 }
             };
             stop.run_until_cancelled(marking).await;
@@ -129,16 +142,70 @@ impl Archive {
             }
         };
         tokio::select! {
-            () = archiver.run() => {}
+            _ = join(archiver.run(), self.retire_former_service(archiver)) => {}
             () = stopping => {}
         }
     }
 
+    /// Returns after a pause, once this OM leads and there is no hold.
+    async fn next_turn(&self) {
+        loop {
+            aligned_timers::tick(LEADER_INTERVAL).await;
+            if self.member.raft.check_leader().is_ok() && self.member.history.is_confirmed() {
+                return;
+            }
+        }
+    }
+
+    /// Ends the retention time of another service, and returns whether it had one. What SCM has kept so far stays until it expires.
+    async fn end_retention(&self, service: &str) -> Result<bool, ScmError> {
+        let retain =
+            |service| self.member.history.send(Command::Retain(Retain { service, window_ms: 0 }));
+        let state = retain(None).await?.unwrap_or_default().state;
+        let has_retention = state.service(service).is_some_and(|it| it.window_ms > 0);
+        if has_retention {
+            retain(Some(service.to_owned())).await?;
+        }
+        Ok(has_retention)
+    }
+
+    /// Ends the retention time that SCM has under the service's former id, once it has the present one.
+    async fn retire_former_service(&self, archiver: &Archiver) {
+        let (former, history) = (archiver.former_service().await, &self.member.history);
+        loop {
+            self.next_turn().await;
+            if history.state_window().await.is_ok() && self.end_retention(&former).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Returns when nothing is left of an archive that the operator has turned off.
+    async fn expire_disabled(&self) {
+        let (member, mut checked) = (&self.member, None::<(Instant, u64)>);
+        loop {
+            self.next_turn().await;
+            let dropped_ms = member.history.window_dropped_ms();
+            if checked.is_some_and(|(at, ms)| at.elapsed() < EXPIRY_INTERVAL && ms == dropped_ms) {
+                continue;
+            }
+            let now_ms = member.settings.clock.now().earliest_ms();
+            match self.reader.expire_disabled(&member.raft.peer_ids(), now_ms).await {
+                Ok(true) => return,
+                Ok(false) => checked = Some((Instant::now(), dropped_ms.min(now_ms))),
+                Err(error) if error.is::<Unsupported>() => return,
+                Err(error) => {
+                    tracing::debug!("failed to expire the archive; will retry: {error:#}")
+                }
+            }
+        }
+    }
+
     /// Returns once the archive has everything that is applied, so that a restore cannot bring back a key whose blocks are freed
-    /// next, and once SCM knows the window.
+    /// next, and once SCM knows the retention time.
     pub async fn before_freeing(&self) -> Result<(), Stopped> {
-        let Some(archiver) = &self.archiver else { return Ok(()) };
         self.member.history.state_window().await?;
+        let Some(archiver) = &self.archiver else { return Ok(()) };
         self.catch_up(archiver, DELETION_WAIT).await
     }
 
@@ -191,7 +258,7 @@ impl Archive {
 }
 
 fn reader(conf: &Configuration, service: &str, blocks: &Hdds) -> anyhow::Result<Reader> {
-    let keys = Keys(ozone_daemon::master_keys::MasterKeys::load(conf, Keys::SETTING)?);
+    let keys = settings::keys(conf)?;
     Ok(Reader {
         service: service.to_owned(),
         blocks: Arc::new(blocks.clone()),

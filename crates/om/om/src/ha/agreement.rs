@@ -134,7 +134,7 @@ pub(crate) async fn watch(
     let noted = diverged::note(&membership.settings.directory, "om", &reason);
     tracing::error!(
         ?noted,
-        "this Ozone Manager has diverged from the majority and stops: {reason}. Run `ozone repair reset --om`, then \
+        "this Ozone Manager has diverged from the majority and stops: {reason}. Run `ozone repair restore --om`, then \
          `ozone om --bootstrap`"
     );
     archive.mark_diverged().await;

@@ -29,8 +29,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time within which a leader contacts this OM if it is already in the Raft configuration.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CONTAINERS_PER_PAGE: u32 = 1_000;
-const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone repair recover --om` on the one that \
-                      has survived; or `ozone repair rebuild --om` or `ozone repair restore DIR --om` on one of them (docs/recover/recovery.md)";
+const ADVICE: &str = "Bring a majority of the Ozone Managers back; or stop them all, and run `ozone repair restore --om` on one, \
+                      if possible one that has its disk (docs/recover/recovery.md)";
 
 /// Chooses the start mode of an OM without `--bootstrap`. Unless `may_be_empty`, an empty OM first
 /// asks its peers and SCM whether the service has data.
@@ -57,7 +57,7 @@ pub fn choose_start(
         };
         if settings.members.len() == 1 {
             bail!(
-                "{} has no namespace, but {evidence}. Mount its disk, or run `ozone repair rebuild --om` or `ozone repair restore DIR --om`. To start \
+                "{} has no namespace, but {evidence}. Mount its disk, or run `ozone repair restore --om`. To start \
                  with an empty namespace, in which the existing blocks are unreferenced, run `ozone om --empty` once",
                 settings.directory.display()
             );

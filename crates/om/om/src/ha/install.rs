@@ -11,15 +11,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use multiraft::TermIndex;
 use om_core::Applied;
 use ozone_daemon::discard::{Reason, discard};
 use ozone_daemon::durable;
-use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
-use ozone_daemon::tasks;
+use ozone_daemon::exchange::sync_directory;
+use ozone_daemon::{install, tasks};
 use ozone_http::PageClient;
 use ozone_http::checkpoint::{self, Fetched, FileMap, SOURCE};
 use ozone_http::digests::{self, Other};
@@ -37,8 +36,6 @@ use crate::upgrade::Upgrade;
 const FOLDER: &str = "om.db.fetched";
 /// The file that records which SST files came from which leader, to avoid downloading them again.
 pub(crate) const ORIGIN: &str = "om.db.origin";
-/// The pause after a failed installation, because the leader repeats its request at once.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Replaces this OM's database with a checkpoint from the leader.
 pub(crate) struct Installer {
@@ -64,21 +61,16 @@ impl Installer {
     /// # Errors
     /// The checkpoint cannot be downloaded or opened. The local database is then unchanged.
     pub async fn install(self: Arc<Self>, leader: &str) -> anyhow::Result<TermIndex> {
-        let installed = self.clone().try_install(leader).await;
-        if installed.is_err() {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        installed
+        install::attempt(leader, self.try_install(leader)).await
     }
 
-    async fn try_install(self: Arc<Self>, leader: &str) -> anyhow::Result<TermIndex> {
+    async fn try_install(self: Arc<Self>, leader: &str) -> anyhow::Result<(TermIndex, u64)> {
         let source =
             self.members.iter().find(|member| member.node == leader).with_context(|| {
                 format!(
                     "the leader {leader} is not in this node's configuration; add it to ozone.om.nodes.<service>"
                 )
             })?;
-        let begun = Instant::now();
         let folder = self.directory.join(FOLDER);
         let source = source.pages(&self.pages).to_string();
         recall(&self.directory, &folder, &source)?;
@@ -88,11 +80,8 @@ impl Installer {
             !digests::silent(&self.pages, leader_pages, &Default::default()).await.is_empty();
         let Fetched { file_map, received } =
             checkpoint::fetch(&self.pages, &source, &folder, false).await?;
-        let at =
-            tasks::spawn_blocking(move || self.exchange(&file_map, &source, may_be_java)).await??;
-        let took = begun.elapsed();
-        tracing::info!(leader, %at, ?took, received, "installed a Raft snapshot from the leader");
-        Ok(at)
+        let at = tasks::spawn_blocking(move || self.exchange(&file_map, &source, may_be_java));
+        Ok((at.await??, received))
     }
 
     fn exchange(
@@ -126,21 +115,14 @@ impl Installer {
         // Install bucket snapshots first, so that no crash leaves the new database without them.
         // The old database is too far behind to lead.
         self.checkpoints.install(&received, &aside)?;
-        let old = self.tables.close();
-        if let Err(error) = await_readers(&old, "om.db") {
-            self.tables.put(old);
-            return Err(error);
-        }
-        drop(old);
         let open = || database::open(&self.directory, self.cache_bytes, self.recording.as_ref());
-        let exchanged = exchange(&own, &new, || Ok(open()?));
-        match exchanged.unwrap_or_else(|error| stop(&error)) {
-            Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
-            Exchanged::Old(tables, error) => {
-                self.tables.put(Arc::new(tables));
-                return Err(error).context("failed to open the leader's checkpoint");
-            }
-        }
+        install::replace(
+            self.tables.close(),
+            (&own, &new),
+            || Ok(Arc::new(open()?)),
+            |tables| self.tables.put(tables),
+            |error| stop(error),
+        )?;
         *last_applied = Some(at);
         self.upgrade.follow(&**self.tables.get().store())?;
         drop(last_applied);

@@ -22,7 +22,7 @@ pub(crate) async fn reject(
     match find_other(settings, pages, |it| it.ready).await {
         Some(other) => bail!(
             "a restore has made this Ozone Manager the only member of its service, but {other} serves it. Stop that one, or join it \
-             with `ozone repair reset --om` and `ozone om --bootstrap`"
+             with `ozone repair restore --om`"
         ),
         None => Ok(()),
     }

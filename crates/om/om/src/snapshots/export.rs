@@ -10,7 +10,7 @@ use anyhow::{anyhow, ensure};
 use om_core::snapshots::export::{self, Export};
 use om_core::{Failure, Namespace, TableCache, snapshots, tables};
 use ozone_config::Configuration;
-use ozone_daemon::recovery::{Repair, require_stopped};
+use ozone_daemon::recovery::Repair;
 use ozone_db::{Batch, Durability, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 
@@ -37,9 +37,7 @@ pub fn export(
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
     let settings = Settings::read(conf)?;
-    require_stopped(
-        settings.members.iter().map(|member| (member.node.as_str(), member.rpc.to_string())),
-    )?;
+    crate::recovery::member(conf)?.require_all_stopped()?;
     let path = database::path(&settings.directory);
     let cache = TableCache::new(Arc::new(database::look(&path)?));
     let applied = cache.flushed()?.map(|at| at.index);

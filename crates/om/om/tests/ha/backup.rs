@@ -23,8 +23,14 @@ pub(super) async fn restore_alone(cluster: &mut HaCluster, leader: usize) {
     let cluster_id = version["clusterID"].clone();
     let backup = Backup { cluster_id, taken_ms: 0, om_service: None, files };
     cluster.nodes[0].directory = tempfile::tempdir().unwrap();
-    om::recovery::restore(&cluster.conf(0), &backup, false, &mut Repair::new(false, &mut |_| ()))
-        .unwrap();
+    om::recovery::restore(
+        &cluster.conf(0),
+        &backup,
+        false,
+        None,
+        &mut Repair::new(false, &mut |_| ()),
+    )
+    .unwrap();
     cluster.start(0).await;
 }
 

@@ -69,10 +69,13 @@ async fn three_members_that_all_differ_serve_nothing_until_one_is_chosen() {
     for node in 0..3 {
         cluster.stop(node).await;
     }
-    om::recovery::recover(&cluster.conf(0), &mut Repair::new(false, &mut |_| ())).unwrap();
+    om::recovery::recover(&cluster.conf(0), None, &mut Repair::new(false, &mut |_| ())).unwrap();
     cluster.start(0).await;
     for node in 1..3 {
-        om::recovery::reset(&cluster.conf(node), &mut Repair::new(false, &mut |_| ())).unwrap();
+        om::recovery::member(&cluster.conf(node))
+            .unwrap()
+            .reset(&mut Repair::new(false, &mut |_| ()))
+            .unwrap();
         let joined = Om::start_as(&cluster.conf(node), Start::Bootstrap { force: false }).await;
         cluster.nodes[node].om = Some(joined.unwrap());
     }

@@ -21,7 +21,7 @@ async fn with_snapshot() -> HaCluster {
 
 /// Starts the stopped member in a new epoch.
 async fn recover(cluster: &mut HaCluster) {
-    om::recovery::recover(&cluster.conf(0), &mut Repair::new(false, &mut |_| ())).unwrap();
+    om::recovery::recover(&cluster.conf(0), None, &mut Repair::new(false, &mut |_| ())).unwrap();
     cluster.start(0).await;
     cluster.ok(HaCluster::look("key")).await;
 }

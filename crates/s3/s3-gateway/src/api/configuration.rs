@@ -28,7 +28,7 @@ pub const PUBLIC_ACCESS: &str = s3_authz::PUBLIC_ACCESS_BLOCK;
 /// data is stored.
 pub const LOCATION: &str = "s3.location";
 /// The bucket property that holds the Object Ownership controls.
-pub const OWNERSHIP: &str = "s3.ownership-controls";
+pub const OWNERSHIP: &str = s3_authz::OWNERSHIP_CONTROLS;
 /// The maximum number of tags on a bucket, as at AWS.
 const BUCKET_TAGS_MAX: usize = 50;
 

@@ -90,7 +90,7 @@ fn repair_trees(args: &FsoTreeArgs, repair: &mut Repair<'_>) -> anyhow::Result<(
     if is_changed {
         repair.note(&format!(
             "This changes the tables of one OM, at transaction {}. Before you start any, run the same command on every other OM, \
-             and `ozone repair reset --om` on those that report another transaction (docs/recover/repair.md).",
+             and `ozone repair restore --om` on those that report another transaction (docs/recover/repair.md).",
             transaction_info::text(applied)
         ));
     }

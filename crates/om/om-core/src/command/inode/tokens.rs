@@ -14,7 +14,7 @@ use crate::namespace::Namespace;
 use crate::namespace::derived::rows::to_hex;
 use crate::rows::tables::META_SLOT;
 
-const PREFIX: &str = "#CANCELLED/";
+pub(crate) const PREFIX: &str = "#CANCELLED/";
 const DIGEST_BYTES: usize = 32;
 /// A gateway's clock may be behind the leader's.
 const KEPT_AFTER_EXPIRY_MS: u64 = 86_400_000;

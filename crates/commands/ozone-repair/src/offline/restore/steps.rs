@@ -1,0 +1,117 @@
+//! What the operator does after a restore, and how each step shows its success.
+
+use hdds_client::security::SecuritySettings;
+use ozone_config::Configuration;
+use ozone_daemon::recovery::Repair;
+
+use super::service::Service;
+
+/// Datanodes register, report and create pipelines at one heartbeat each, which outlasts the default of `safemode wait`.
+const SAFE_MODE_WAIT_SECONDS: u32 = 300;
+
+/// What has become of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// It is unchanged.
+    Kept,
+    /// It is empty, and gets the leader's state.
+    Joins,
+    /// It is the only member, with its own state.
+    Recovered,
+    /// It is the only member, with a state from elsewhere.
+    Restored,
+    /// It serves a state read-only.
+    Inspects,
+}
+
+/// An action, and its sign of success.
+type Step = (String, String);
+
+fn step(action: &str, sign: &str) -> Step {
+    (action.to_owned(), sign.to_owned())
+}
+
+pub fn print(
+    conf: &Configuration,
+    done: &[(&Service, Outcome)],
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
+    let mut steps: Vec<_> =
+        done.iter().map(|(service, outcome)| start(service, *outcome)).collect();
+    let begun: Vec<_> = done
+        .iter()
+        .filter(|(_, it)| matches!(it, Outcome::Recovered | Outcome::Restored))
+        .collect();
+    let of = |daemon| {
+        begun.iter().find(|(it, _)| it.member.daemon == daemon).map(|(_, outcome)| *outcome)
+    };
+    if of("scm") == Some(Outcome::Restored) && SecuritySettings::read(conf)?.is_some() {
+        steps.push(step(
+            "Restart the datanodes, gateways and Ozone Managers that were running, since SCM has new keys. Then run `ozone admin datanode list`",
+            "it lists the datanodes",
+        ));
+    }
+    if of("scm").is_some() {
+        steps.push(step(
+            &format!("Run `ozone admin safemode wait --timeout {SAFE_MODE_WAIT_SECONDS}`"),
+            "SCM is out of safe mode. Otherwise `ozone admin status` says what it waits for",
+        ));
+    }
+    let peers: Vec<_> =
+        begun.iter().flat_map(|(it, _)| &it.member.peers).map(|it| &*it.node).collect();
+    if !peers.is_empty() {
+        let flag = if let [(only, _)] = begun[..] {
+            format!(" --{}", only.member.daemon)
+        } else {
+            String::new()
+        };
+        steps.push(step(
+            &format!(
+                "On the machines of {}, run `ozone repair restore{flag}`, and follow its steps",
+                peers.join(", ")
+            ),
+            "`ozone admin status` shows no member as DOWN",
+        ));
+    }
+    if of("scm").is_some() && done.len() == 1 {
+        steps.push(step(
+            "Run `ozone admin status`. If the Ozone Managers are lost too, run `ozone repair restore --om` on the machine of one",
+            "an Ozone Manager is LEADER",
+        ));
+    }
+    if !begun.is_empty() {
+        steps.push(step("Run `ozone admin fsck`", "it reports HEALTHY. For MISSING keys, start absent datanodes, try another state, or delete them"));
+        steps.push(step(
+            "Run `ozone admin recovery release`. Until then, nothing is deleted",
+            "`ozone admin status` reports OK",
+        ));
+    }
+    repair.note(if repair.is_dry_run() {
+        "\n[dry run] Nothing was changed. The next steps would be:"
+    } else {
+        "\nNext steps:"
+    });
+    for (number, (action, sign)) in (1..).zip(steps) {
+        repair.note(&format!("  {number}. {action}.\n     Success: {sign}."));
+    }
+    if of("om").is_some() {
+        repair.note("If a block volume was in use and now fails with CORRUPT_DISK, run `ozone disk repair` on it.");
+    }
+    Ok(())
+}
+
+fn start(Service { daemon, member, .. }: &Service, outcome: Outcome) -> Step {
+    let (name, plain) = (member.daemon, format!("ozone {}", member.daemon));
+    let (command, role) = if outcome == Outcome::Joins {
+        (daemon.bootstrap, "FOLLOWER")
+    } else {
+        (&*plain, "LEADER")
+    };
+    let sign = match outcome {
+        Outcome::Inspects => {
+            format!("`ozone fs -ls ofs://{}/` lists the volumes", member.own.address)
+        }
+        _ => format!("`ozone admin status` shows it as {role}"),
+    };
+    (format!("Start {} here: `systemctl start ozone-{name}`, or `{command}`", daemon.title), sign)
+}

@@ -1,0 +1,154 @@
+//! Carries revocations over into a restored state, which would otherwise admit whoever has lost access since.
+//!
+//! ```text
+//!  later batches ─► the last value of each row in each epoch ─► restricted: the restored row without what was revoked
+//! ```
+//! Each epoch is compared by itself: what one has never had, it has not revoked. A deleted object keeps its last permissions.
+
+mod identities;
+mod objects;
+mod policies;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use ozone_db::{Batch, DbError, Edit, Range, Store};
+
+use crate::namespace::journal::{ChangedRow, Journal};
+use crate::rules::snapshots::capture;
+use crate::{Agreed, Failure, Namespace, TableCache, tables};
+
+/// The later values of the rows that may have lost a credential or a permission.
+#[derive(Debug, Default)]
+pub struct Revocations {
+    /// By epoch, table and row of the restored state. `None` is a deletion.
+    later: BTreeMap<(u64, usize, Bytes), Option<Bytes>>,
+    /// The restored rows of renamed objects, by table and object id.
+    renamed: BTreeMap<(usize, u64), Bytes>,
+}
+
+fn slot_of(table: &str) -> Option<usize> {
+    tables::ALL.iter().position(|name| *name == table)
+}
+
+impl Revocations {
+    /// Notes a batch that has followed the state in `restored`.
+    ///
+    /// # Errors
+    /// The store failed, or a row is corrupt.
+    pub fn observe(
+        &mut self,
+        restored: &dyn Store,
+        epoch: u64,
+        batch: Batch,
+    ) -> Result<(), DbError> {
+        let rows = batch.edits.into_iter().filter_map(|edit| match edit {
+            Edit::Put { table, key, value } => Some((slot_of(table)?, key, Some(value))),
+            Edit::Delete { table, key } => Some((slot_of(table)?, key, None)),
+            Edit::DeleteRange { .. } => None,
+        });
+        let (mut written, mut removed) = (Vec::new(), BTreeMap::new());
+        for (slot, row, value) in rows {
+            if identities::covers(slot, &row) || slot == tables::PREFIX.slot {
+                self.later.insert((epoch, slot, row), value);
+            } else if let Some(value) = value {
+                written.extend(objects::covers(slot).then_some((slot, row, value)));
+            } else if objects::can_be_renamed(slot)
+                && let Some(old) = get(restored, slot, &row)?
+            {
+                removed.insert((slot, objects::id(slot, &row, old)?), row);
+            }
+        }
+        for (slot, mut row, value) in written {
+            if objects::can_be_renamed(slot) {
+                let object = (slot, objects::id(slot, &row, value.clone())?);
+                self.renamed.extend(removed.remove_entry(&object));
+                row = self.renamed.get(&object).cloned().unwrap_or(row);
+            }
+            let Some(old) = get(restored, slot, &row)? else { continue };
+            // Most writes restrict nothing, and must take no memory.
+            match objects::compare(slot, &row, old, value.clone(), epoch)? {
+                objects::Comparison::Unrelated => {}
+                objects::Comparison::Unrestricted => drop(self.later.remove(&(epoch, slot, row))),
+                objects::Comparison::Restricted { .. } => {
+                    drop(self.later.insert((epoch, slot, row), Some(value)))
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes a later state of the restored epoch, for want of the batches that have led to it.
+    ///
+    /// # Errors
+    /// A store failed, or a row is corrupt.
+    pub fn observe_state(
+        &mut self,
+        restored: &dyn Store,
+        epoch: u64,
+        later: &dyn Store,
+    ) -> Result<(), DbError> {
+        for (slot, table) in tables::ALL.into_iter().enumerate() {
+            let stores = match identities::covers_table(slot) || slot == tables::PREFIX.slot {
+                true => vec![restored, later],
+                false => Vec::from_iter(objects::covers(slot).then_some(restored)),
+            };
+            for store in stores {
+                let mut observe = |row: &[u8]| {
+                    let mut batch = Batch::default();
+                    match get(later, slot, row)? {
+                        Some(value) => batch.put(table, row.to_vec(), value),
+                        None => batch.delete(table, row.to_vec()),
+                    }
+                    self.observe(restored, epoch, batch)
+                };
+                let mut outcome = Ok(());
+                let visited = store.visit(table, Range::ALL, &mut |row, _| {
+                    outcome = observe(row);
+                    if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                });
+                if !matches!(visited, Err(DbError::NoTable(_))) {
+                    visited.and(outcome)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a line for each revocation that the restored state lacks, and the batch that adds them all. Snapshots keep their rows.
+    ///
+    /// # Errors
+    /// The store failed, or a row is corrupt.
+    pub fn plan(&self, restored: &TableCache) -> Result<(BTreeSet<String>, Batch), Failure> {
+        let agreed = Agreed { volumes_per_user_max: usize::MAX, ..Agreed::default() };
+        let (mut ns, mut lines) = (Namespace::new(restored, &agreed), BTreeSet::new());
+        ns.journal = Some(Journal::default());
+        for ((epoch, slot, row), later) in &self.later {
+            lines.extend(match identities::covers(*slot, row) {
+                true => identities::restrict(&mut ns, *slot, row, later.clone())?,
+                false => objects::restrict(&mut ns, *slot, row, later.clone(), *epoch)?,
+            });
+        }
+        let changes = ChangedRow::all(&ns, 0)?;
+        capture::finish(&mut ns, &changes)?;
+        let mut batch = Batch::default();
+        for change in ns.into_edits() {
+            match change.value {
+                Some(value) => batch.put(tables::ALL[change.slot], change.key, value),
+                None => batch.delete(tables::ALL[change.slot], change.key),
+            }
+        }
+        Ok((lines, batch))
+    }
+}
+
+/// A state of an earlier release may lack the table.
+fn get(store: &dyn Store, slot: usize, row: &[u8]) -> Result<Option<Bytes>, DbError> {
+    match store.get(tables::ALL[slot], row) {
+        Err(DbError::NoTable(_)) => Ok(None),
+        found => found,
+    }
+}

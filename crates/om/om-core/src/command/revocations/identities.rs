@@ -1,0 +1,206 @@
+//! Revocations of users, access keys, roles, providers, policies and delegation tokens.
+
+use bytes::Bytes;
+use om_proto::UserPolicies;
+use om_proto::identity::record::Kind;
+use om_proto::identity::{AccessKey, Provider, Record, Role, User};
+use ozone_db::DbError;
+use prost::Message;
+
+use super::policies::{restrict_all, restricts};
+use crate::Namespace;
+use crate::command::inode::tokens;
+use crate::rules::identities;
+use crate::rules::rights::users::group_row;
+use crate::tables::{
+    DELEGATION_TOKEN_SLOT, GROUP_PREFIX, IDENTITY, META_SLOT, S3_SECRET, TENANT_ACCESS_ID,
+    TENANT_USER, Table, USER_POLICY,
+};
+
+pub(super) fn covers_table(slot: usize) -> bool {
+    [
+        S3_SECRET.slot,
+        IDENTITY.slot,
+        USER_POLICY.slot,
+        TENANT_ACCESS_ID.slot,
+        TENANT_USER.slot,
+        DELEGATION_TOKEN_SLOT,
+        META_SLOT,
+    ]
+    .contains(&slot)
+}
+
+pub(super) fn covers(slot: usize, row: &[u8]) -> bool {
+    covers_table(slot) && (slot != META_SLOT || row.starts_with(tokens::PREFIX.as_bytes()))
+}
+
+/// Takes from a row what its `later` value has revoked, and describes that.
+pub(super) fn restrict(
+    ns: &mut Namespace<'_>,
+    slot: usize,
+    row: &Bytes,
+    later: Option<Bytes>,
+) -> Result<Option<String>, DbError> {
+    let name = String::from_utf8_lossy(row);
+    if slot == META_SLOT || slot == DELEGATION_TOKEN_SLOT {
+        // One table lists the cancelled tokens, the other the valid ones.
+        let is_valid = |value: &Option<Bytes>| value.is_some() == (slot == DELEGATION_TOKEN_SLOT);
+        if !is_valid(&ns.get_bytes(slot, row)?) || is_valid(&later) {
+            return Ok(None);
+        }
+        ns.put_bytes(slot, row.clone(), later);
+        return Ok(Some("delegation tokens were cancelled or have expired".to_owned()));
+    }
+    let (subject, verb) = if slot == S3_SECRET.slot {
+        (
+            format!("access key {name}"),
+            edit(ns, &S3_SECRET, row, later, |_, old, later| Ok(old.and(later)))?,
+        )
+    } else if slot == USER_POLICY.slot {
+        let owner = name
+            .strip_prefix(GROUP_PREFIX)
+            .map_or(format!("user {name}"), |it| format!("group {it}"));
+        (
+            format!("a policy or membership of {owner}"),
+            edit(ns, &USER_POLICY, row, later, user_policies)?,
+        )
+    } else if slot == IDENTITY.slot {
+        let verb = edit(ns, &IDENTITY, row, later, record)?;
+        let prefix = if name.starts_with(identities::KEY) { "access " } else { "" };
+        (
+            format!("{prefix}{}", name.replacen('/', " ", 1)),
+            verb.filter(|_| !name.starts_with(identities::DELETED_ROLE)),
+        )
+    } else if slot == TENANT_ACCESS_ID.slot {
+        let verb = edit(ns, &TENANT_ACCESS_ID, row, later, |_, old, later| {
+            Ok(old.zip(later).map(|(mut old, later)| {
+                old.is_admin = old.is_admin.map(|it| it && later.is_admin());
+                old.is_delegated_admin =
+                    old.is_delegated_admin.map(|it| it && later.is_delegated_admin());
+                old
+            }))
+        })?;
+        (format!("tenant user {name}"), verb)
+    } else {
+        // It follows the table of access ids, which comes first.
+        edit(ns, &TENANT_USER, row, later, |ns, old, _| {
+            let mut user = old.unwrap_or_default();
+            retain(&mut user.access_ids, |id| ns.has(&TENANT_ACCESS_ID, id.as_bytes()))?;
+            Ok(Some(user).filter(|it| !it.access_ids.is_empty()))
+        })?;
+        return Ok(None);
+    };
+    Ok(verb.map(|verb| format!("{subject} was {verb}")))
+}
+
+/// Replaces a row by what `merge` makes of it and its later value. Returns what has happened to it, if anything.
+fn edit<V: Message + Default + Clone + PartialEq>(
+    ns: &mut Namespace<'_>,
+    table: &Table<V>,
+    row: &Bytes,
+    later: Option<Bytes>,
+    merge: impl FnOnce(&Namespace<'_>, Option<V>, Option<V>) -> Result<Option<V>, DbError>,
+) -> Result<Option<&'static str>, DbError> {
+    let (old, later) = (ns.get(table, row)?, later.map(|it| table.decode(row, it)).transpose()?);
+    let new = merge(ns, old.clone(), later)?;
+    if new == old {
+        return Ok(None);
+    }
+    ns.put_bytes(table.slot, row.clone(), new.as_ref().map(|it| it.encode_to_vec().into()));
+    Ok(Some(if new.is_some() { "changed" } else { "removed" }))
+}
+
+fn retain(
+    names: &mut Vec<String>,
+    stays: impl Fn(&String) -> Result<bool, DbError>,
+) -> Result<(), DbError> {
+    for name in std::mem::take(names) {
+        names.extend(stays(&name)?.then_some(name));
+    }
+    Ok(())
+}
+
+/// The rows of groups come before those of their members.
+fn user_policies(
+    ns: &Namespace<'_>,
+    old: Option<UserPolicies>,
+    later: Option<UserPolicies>,
+) -> Result<Option<UserPolicies>, DbError> {
+    let (mut old, mut later) = (old.unwrap_or_default(), later.unwrap_or_default());
+    restrict_all(&mut old.policies, &later.policies, |it| (&it.key, it.value()));
+    retain(&mut later.groups, |group| {
+        let policies = ns.get(&USER_POLICY, &group_row(group))?.unwrap_or_default().policies;
+        Ok(old.groups.contains(group)
+            || policies.iter().any(|it| restricts(None, Some(it.value()))))
+    })?;
+    old.groups = later.groups;
+    Ok(Some(old).filter(|it| *it != UserPolicies::default()))
+}
+
+/// The rows of keys come before those of their users.
+fn record(
+    ns: &Namespace<'_>,
+    old: Option<Record>,
+    later: Option<Record>,
+) -> Result<Option<Record>, DbError> {
+    let kind = match (old.and_then(|it| it.kind), later.and_then(|it| it.kind)) {
+        (Some(Kind::User(mut old)), Some(Kind::User(later))) => {
+            retain(&mut old.key_ids, |id| Ok(identities::key(ns, id)?.is_some()))?;
+            old.is_named_key_disabled |= later.is_named_key_disabled;
+            Some(Kind::User(old))
+        }
+        (None, Some(Kind::User(later))) => {
+            let is_disabled =
+                later.is_named_key_disabled && ns.has(&S3_SECRET, later.name.as_bytes())?;
+            is_disabled.then(|| Kind::User(User { key_ids: Vec::new(), ..later }))
+        }
+        (Some(Kind::Key(old)), Some(Kind::Key(later))) => {
+            (old.user == later.user).then(|| Kind::Key(access_key(old, later)))
+        }
+        (Some(Kind::Role(old)), Some(Kind::Role(later))) => Some(Kind::Role(role(old, later))),
+        (Some(Kind::Provider(old)), Some(Kind::Provider(later))) => {
+            Some(Kind::Provider(provider(old, later)))
+        }
+        (Some(deleted @ Kind::DeletedRole(_)), _) | (_, Some(deleted @ Kind::DeletedRole(_))) => {
+            Some(deleted)
+        }
+        _ => None,
+    };
+    Ok(kind.map(|kind| Record { kind: Some(kind) }))
+}
+
+fn access_key(mut old: AccessKey, later: AccessKey) -> AccessKey {
+    // A key without a policy is not limited.
+    if later.policy.is_some()
+        && (old.policy.is_none() || restricts(old.policy.as_deref(), later.policy.as_deref()))
+    {
+        old.policy = later.policy;
+    }
+    AccessKey {
+        secret: later.secret,
+        is_disabled: old.is_disabled || later.is_disabled,
+        expires: old.expires.into_iter().chain(later.expires).min(),
+        ..old
+    }
+}
+
+fn role(mut old: Role, later: Role) -> Role {
+    restrict_all(&mut old.policies, &later.policies, |it| (&it.name, &it.value));
+    if restricts(Some(&old.trust_policy), Some(&later.trust_policy)) {
+        old.trust_policy = later.trust_policy;
+    }
+    let session_seconds_max = old.session_seconds_max.min(later.session_seconds_max);
+    Role { id: later.id, secret: later.secret, session_seconds_max, ..old }
+}
+
+fn provider(old: Provider, later: Provider) -> Provider {
+    // A provider without audiences accepts all.
+    let is_wider = later.client_ids.is_empty()
+        || !old.client_ids.is_empty()
+            && old.client_ids.iter().all(|it| later.client_ids.contains(it));
+    Provider {
+        client_ids: if is_wider { old.client_ids } else { later.client_ids },
+        allows_http: old.allows_http && later.allows_http,
+        ..later
+    }
+}

@@ -1,0 +1,297 @@
+//! Revocations of the permissions on volumes, buckets, prefixes, directories and keys.
+
+use bytes::Bytes;
+use hdds_proto::hdds::KeyValue;
+use om_proto::inode::property::{ENFORCED, PERMISSION};
+use om_proto::inode::{Permission, STICKY};
+use om_proto::{BucketInfo, DirectoryInfo, KeyInfo, OzoneAclInfo, PrefixInfo, VolumeInfo};
+use ozone_db::DbError;
+use prost::Message;
+use s3_authz::{BUCKET_ACL, OBJECT_ACL, OWNERSHIP_CONTROLS, POLICY, PUBLIC_ACCESS_BLOCK};
+
+use super::policies;
+use crate::command::volume::{put_user, with_volume, without_volume};
+use crate::rows::attributes;
+use crate::tables::{
+    BUCKET, DIRECTORY, FILE, KEY, OPEN_FILE, OPEN_KEY, PREFIX, Table, VERSION, VOLUME,
+};
+use crate::{At, Failure, Namespace, acl, key};
+
+pub(super) fn can_be_renamed(slot: usize) -> bool {
+    [KEY.slot, FILE.slot, DIRECTORY.slot].contains(&slot)
+}
+
+/// The commit of an open key would bring its permissions back.
+pub(super) fn covers(slot: usize) -> bool {
+    can_be_renamed(slot)
+        || [VOLUME.slot, BUCKET.slot, VERSION.slot, OPEN_KEY.slot, OPEN_FILE.slot].contains(&slot)
+}
+
+/// The object id of a key or directory.
+pub(super) fn id(slot: usize, row: &[u8], value: Bytes) -> Result<u64, DbError> {
+    Ok(match slot == DIRECTORY.slot {
+        true => DIRECTORY.decode(row, value)?.object_id,
+        false => KEY.decode(row, value)?.object_id(),
+    })
+}
+
+/// What a later value says about the permissions of a row.
+pub(super) enum Comparison {
+    /// It is of another object, or its epoch has only inherited it.
+    Unrelated,
+    Unrestricted,
+    Restricted {
+        name: String,
+        value: Bytes,
+    },
+}
+
+trait Object: Message + Default + Clone + PartialEq {
+    fn title(&self) -> String;
+    /// Whether `later` is the same object, and was updated at the log index `since` or later.
+    fn became(&self, later: &Self, since: u64) -> bool;
+    /// A new owner has replaced the old one, whose rights were revoked by that.
+    fn restrict(&mut self, later: Self);
+}
+
+impl Object for VolumeInfo {
+    fn title(&self) -> String {
+        format!("volume /{}", self.volume)
+    }
+
+    fn became(&self, later: &Self, since: u64) -> bool {
+        self.object_id == later.object_id && later.update_id() >= since
+    }
+
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.volume_acls, &later.volume_acls);
+        self.owner_name = later.owner_name;
+    }
+}
+
+impl Object for BucketInfo {
+    fn title(&self) -> String {
+        format!("bucket /{}/{}", self.volume_name, self.bucket_name)
+    }
+
+    fn became(&self, later: &Self, since: u64) -> bool {
+        self.object_id == later.object_id && later.update_id() >= since
+    }
+
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.acls, &later.acls);
+        restrict_properties(&mut self.metadata, &later.metadata);
+        self.owner = later.owner;
+    }
+}
+
+impl Object for PrefixInfo {
+    fn title(&self) -> String {
+        format!("prefix {}", self.name)
+    }
+
+    fn became(&self, _: &Self, _: u64) -> bool {
+        true
+    }
+
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.acls, &later.acls);
+    }
+}
+
+impl Object for DirectoryInfo {
+    fn title(&self) -> String {
+        format!("directory {} (object {})", self.name, self.object_id)
+    }
+
+    fn became(&self, later: &Self, since: u64) -> bool {
+        self.object_id == later.object_id && later.update_id >= since
+    }
+
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.acls, &later.acls);
+        restrict_properties(&mut self.metadata, &later.metadata);
+        self.owner_name = later.owner_name;
+    }
+}
+
+impl Object for KeyInfo {
+    fn title(&self) -> String {
+        format!(
+            "key {} in /{}/{} (object {})",
+            self.key_name,
+            self.volume_name,
+            self.bucket_name,
+            self.object_id()
+        )
+    }
+
+    /// An overwrite may keep the object id, but its permissions are those of other data. An append keeps the first block, and a
+    /// conversion the size.
+    fn became(&self, later: &Self, since: u64) -> bool {
+        let [first, later_first] =
+            [self, later].map(|it| key::latest_blocks(it).first().map(key::block_of));
+        let replication = |it: &Self| (it.factor, it.ec_replication_config.clone());
+        let is_converted =
+            self.data_size == later.data_size && replication(self) != replication(later);
+        self.object_id == later.object_id
+            && later.update_id() >= since
+            && (first == later_first || is_converted)
+    }
+
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.acls, &later.acls);
+        restrict_properties(&mut self.metadata, &later.metadata);
+        self.owner_name = later.owner_name;
+    }
+}
+
+pub(super) fn compare(
+    slot: usize,
+    row: &[u8],
+    old: Bytes,
+    later: Bytes,
+    epoch: u64,
+) -> Result<Comparison, DbError> {
+    fn of<V: Object>(
+        table: &Table<V>,
+        (row, old, later, epoch): (&[u8], Bytes, Bytes, u64),
+    ) -> Result<Comparison, DbError> {
+        let (old, later) = (table.decode(row, old)?, table.decode(row, later)?);
+        if !old.became(&later, epoch) {
+            return Ok(Comparison::Unrelated);
+        }
+        let mut new = old.clone();
+        new.restrict(later);
+        Ok(match new == old {
+            true => Comparison::Unrestricted,
+            false => {
+                Comparison::Restricted { name: old.title(), value: new.encode_to_vec().into() }
+            }
+        })
+    }
+    let rows = (row, old, later, epoch);
+    match slot {
+        _ if slot == VOLUME.slot => of(&VOLUME, rows),
+        _ if slot == BUCKET.slot => of(&BUCKET, rows),
+        _ if slot == PREFIX.slot => of(&PREFIX, rows),
+        _ if slot == DIRECTORY.slot => of(&DIRECTORY, rows),
+        _ => of(&KEY, rows),
+    }
+}
+
+/// Takes from a row what its `later` value has revoked, and describes that. Only a prefix is revoked by its deletion.
+pub(super) fn restrict(
+    ns: &mut Namespace<'_>,
+    slot: usize,
+    row: &Bytes,
+    later: Option<Bytes>,
+    epoch: u64,
+) -> Result<Option<String>, Failure> {
+    let Some(old) = ns.get_bytes(slot, row)? else { return Ok(None) };
+    let Some(later) = later else {
+        ns.put_bytes(slot, row.clone(), None);
+        return Ok(Some(format!(
+            "the ACLs of prefix {} were removed",
+            String::from_utf8_lossy(row)
+        )));
+    };
+    let Comparison::Restricted { name, value } = compare(slot, row, old.clone(), later, epoch)?
+    else {
+        return Ok(None);
+    };
+    if slot == VOLUME.slot {
+        move_to_owner(
+            ns,
+            &VOLUME.decode(row, old)?,
+            &VOLUME.decode(row, value.clone())?.owner_name,
+        )?;
+    }
+    ns.put_bytes(slot, row.clone(), Some(value));
+    Ok(Some(format!("the permissions of {name} were restricted")))
+}
+
+fn move_to_owner(ns: &mut Namespace<'_>, old: &VolumeInfo, owner: &str) -> Result<(), Failure> {
+    if old.owner_name != owner {
+        let at = At { term: 0, index: old.update_id() };
+        let (former, new) = (
+            without_volume(ns, &old.owner_name, &old.volume, at)?,
+            with_volume(ns, owner, &old.volume, at)?,
+        );
+        put_user(ns, &old.owner_name, &former);
+        put_user(ns, owner, &new);
+    }
+    Ok(())
+}
+
+/// Leaves each grantee the rights that both lists give.
+fn restrict_acls(acls: &mut Vec<OzoneAclInfo>, later: &[OzoneAclInfo]) {
+    let bits =
+        |rights: &[u8]| rights.iter().rev().fold(0, |bits, byte| bits << 8 | u32::from(*byte));
+    acls.retain_mut(|entry| {
+        let same = later.iter().filter(|it| {
+            (it.r#type, &it.name, it.acl_scope) == (entry.r#type, &entry.name, entry.acl_scope)
+        });
+        let (then, now) = (bits(&entry.rights), same.fold(0, |all, it| all | bits(&it.rights)));
+        let left = match [then, now].map(|it| it & bits(acl::ALL) != 0) {
+            [_, true] => then,
+            [true, false] => now,
+            [false, false] => then & now,
+        };
+        if left != then {
+            entry.rights = left.to_le_bytes().to_vec().into();
+            acl::settle(entry);
+        }
+        left == then || left != 0
+    });
+}
+
+fn restrict_properties(metadata: &mut Vec<KeyValue>, later: &[KeyValue]) {
+    for name in [
+        POLICY,
+        BUCKET_ACL,
+        OBJECT_ACL,
+        OWNERSHIP_CONTROLS,
+        PUBLIC_ACCESS_BLOCK,
+        ENFORCED,
+        PERMISSION,
+    ] {
+        let (then, now) = (attributes::get(metadata, name), attributes::get(later, name));
+        let new = match (name, then, now) {
+            (POLICY, ..) if !policies::restricts(then, now) => continue,
+            (OWNERSHIP_CONTROLS, ..)
+                if !now.is_some_and(|it| it.contains("BucketOwnerEnforced")) =>
+            {
+                continue;
+            }
+            (BUCKET_ACL | OBJECT_ACL, None | Some("private"), _) => continue,
+            (PUBLIC_ACCESS_BLOCK | ENFORCED | PERMISSION, _, None) | (ENFORCED, Some(_), _) => {
+                continue;
+            }
+            (PUBLIC_ACCESS_BLOCK, Some(then), Some(now)) if blocks_no_more(then, now) => continue,
+            (PERMISSION, Some(then), Some(now)) => Some(restricted_permission(then, now)),
+            _ => now.map(str::to_owned),
+        };
+        if new.as_deref() != then {
+            attributes::set(metadata, name, new);
+        }
+    }
+}
+
+/// Whether each option of Block Public Access that is on in `later` is on in `old`.
+fn blocks_no_more(old: &str, later: &str) -> bool {
+    later
+        .split('<')
+        .filter(|element| element.ends_with(">true"))
+        .all(|element| old.contains(element))
+}
+
+fn restricted_permission(old: &str, later: &str) -> String {
+    let (old, later) = (Permission::parse(old), Permission::parse(later));
+    // With other entries or owners, the bits of the two modes have different meanings.
+    let mode = match (old.owner, old.group, old.acl) == (later.owner, later.group, later.acl) {
+        true => (old.mode & later.mode) | ((old.mode | later.mode) & STICKY),
+        false => later.mode,
+    };
+    Permission { mode, ..later }.to_string()
+}

@@ -1,0 +1,129 @@
+use std::sync::Arc;
+
+use hdds_proto::hdds::KeyValue;
+use om_proto::identity::record::Kind;
+use om_proto::identity::{AccessKey, Record};
+use om_proto::inode::property::PERMISSION;
+use om_proto::{BucketInfo, DirectoryInfo, OzoneAclInfo, UserPolicies};
+use ozone_db::{Durability, MemoryStore};
+use prost::Message;
+
+use super::*;
+use crate::acl;
+use crate::tables::{BUCKET, DIRECTORY, IDENTITY, Table, USER_POLICY};
+
+const ROW: &str = "/1/2/2/row";
+const ALLOW: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
+const DENY: &str = r#"{"Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
+
+fn batch<V: Message>(table: &Table<V>, rows: &[(&'static str, Option<V>)]) -> Batch {
+    let mut batch = Batch::default();
+    for (row, value) in rows {
+        match value {
+            Some(value) => batch.put(table.def.name, *row, value.encode_to_vec()),
+            None => batch.delete(table.def.name, *row),
+        }
+    }
+    batch
+}
+
+/// What becomes of a restored row that these batches have followed.
+fn restored<V: Message + Default>(
+    table: &Table<V>,
+    old: V,
+    epoch: u64,
+    later: &[&[(&'static str, Option<V>)]],
+) -> Option<V> {
+    let (store, mut revocations) = (Arc::new(MemoryStore::default()), Revocations::default());
+    store.write(batch(table, &[(ROW, Some(old))]), Durability::Memory).unwrap();
+    for rows in later {
+        revocations.observe(&*store, epoch, batch(table, rows)).unwrap();
+    }
+    let (lines, batch) = revocations.plan(&TableCache::new(store.clone())).unwrap();
+    assert_eq!(lines.is_empty(), batch.edits.is_empty(), "{lines:?}");
+    store.write(batch, Durability::Memory).unwrap();
+    store.get(table.def.name, ROW.as_bytes()).unwrap().map(|it| table.decode(b"", it).unwrap())
+}
+
+fn pair(key: &str, value: &str) -> KeyValue {
+    KeyValue { key: key.to_owned(), value: Some(value.to_owned()) }
+}
+
+fn bucket(rights: &[(&str, u8)]) -> BucketInfo {
+    let entry = |(user, bits): &(&str, u8)| OzoneAclInfo {
+        rights: vec![*bits].into(),
+        ..acl::of_user(user)
+    };
+    BucketInfo {
+        acls: rights.iter().map(entry).collect(),
+        update_id: Some(7),
+        ..BucketInfo::default()
+    }
+}
+
+#[test]
+fn an_acl_loses_what_was_revoked_and_gains_nothing() {
+    let old = bucket(&[("removed", 1), ("narrowed", 0x80), ("widened", 1), ("changed", 3)]);
+    let later = bucket(&[("narrowed", 1), ("widened", 0x80), ("changed", 6), ("added", 1)]);
+    let found = restored(&BUCKET, old, 0, &[&[(ROW, Some(later))]]);
+    assert_eq!(found, Some(bucket(&[("narrowed", 1), ("widened", 1), ("changed", 2)])));
+}
+
+#[test]
+fn a_right_stays_if_it_was_granted_again_or_another_epoch_never_had_it() {
+    let (old, without) = (bucket(&[("alice", 1)]), [(ROW, Some(bucket(&[])))]);
+    assert_eq!(
+        restored(&BUCKET, old.clone(), 0, &[&without, &[(ROW, Some(old.clone()))]]),
+        Some(old.clone())
+    );
+    assert_eq!(restored(&BUCKET, old.clone(), 1_000, &[&without]), Some(old));
+}
+
+#[test]
+fn a_mode_follows_its_directory_through_a_rename_and_a_deletion() {
+    const MOVED: &str = "/1/2/2/moved";
+    let directory = |object_id, mode: &str| DirectoryInfo {
+        object_id,
+        metadata: vec![pair(PERMISSION, &format!("{mode};staff;;alice"))],
+        ..DirectoryInfo::default()
+    };
+    let later: [&[_]; 3] = [
+        &[(MOVED, Some(directory(5, "755"))), (ROW, None)],
+        &[(MOVED, Some(directory(5, "770")))],
+        &[(MOVED, None), (ROW, Some(directory(6, "700")))],
+    ];
+    assert_eq!(restored(&DIRECTORY, directory(5, "755"), 0, &later), Some(directory(5, "750")));
+}
+
+#[test]
+fn only_policies_and_groups_that_restrict_are_carried_over() {
+    let user = |policies, groups: &[&str]| UserPolicies {
+        policies,
+        groups: groups.iter().map(|it| (*it).to_owned()).collect(),
+    };
+    let old = user(vec![pair("removed", ALLOW), pair("lifted", DENY)], &["left"]);
+    let later = [
+        (
+            ROW,
+            Some(user(vec![pair("granted", ALLOW), pair("denied", DENY)], &["joined", "locked"])),
+        ),
+        ("\0group/locked", Some(user(vec![pair("all", DENY)], &[]))),
+    ];
+    let expected = user(vec![pair("lifted", DENY), pair("denied", DENY)], &["locked"]);
+    assert_eq!(restored(&USER_POLICY, old, 0, &[&later]), Some(expected));
+}
+
+#[test]
+fn an_access_key_stays_rotated_disabled_or_deleted() {
+    let key = |secret: &str, is_disabled, expires| Record {
+        kind: Some(Kind::Key(AccessKey {
+            secret: secret.to_owned(),
+            is_disabled,
+            expires,
+            ..AccessKey::default()
+        })),
+    };
+    let after = |later| restored(&IDENTITY, key("leaked", false, Some(9)), 0, &[&[(ROW, later)]]);
+    assert_eq!(after(Some(key("new", true, None))), Some(key("new", true, Some(9))));
+    assert_eq!(after(None), None);
+}

@@ -1,0 +1,110 @@
+//! The file `SERVICE-repair-unfinished`, which exists while a repair replaces a daemon's files.
+//!
+//! ```text
+//!  before-TIME     the suffix under which the repair keeps what it replaces
+//!  +PATH           existed before the repair
+//!  -PATH           did not
+//! ```
+//! Earlier releases wrote only the first line.
+
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use anyhow::{bail, ensure};
+
+use super::Repair;
+use crate::durable;
+
+pub(super) struct Journal {
+    path: PathBuf,
+    /// Tells a running repair from an interrupted one.
+    _lock: File,
+}
+
+fn path(directory: &Path, service: &str) -> PathBuf {
+    directory.join(format!("{service}-repair-unfinished"))
+}
+
+/// Whether the daemon `service` may start in this directory.
+///
+/// # Errors
+/// A repair was interrupted.
+pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
+    ensure!(
+        !path(directory, service).try_exists()?,
+        "an `ozone repair` of {} was interrupted. Repeat it, or run `ozone repair restore --{service}`",
+        directory.display()
+    );
+    Ok(())
+}
+
+impl Journal {
+    /// Records the paths that `repair` is about to replace.
+    pub fn begin(
+        directory: &Path,
+        service: &str,
+        paths: &[PathBuf],
+        repair: &mut Repair<'_>,
+    ) -> anyhow::Result<Self> {
+        // An undo must not take what an earlier repair has kept, even if the clock has gone back.
+        while paths.iter().any(|path| repair.kept_path(path).exists()) {
+            repair.suffix.push('0');
+        }
+        let mut lines = vec![repair.suffix.clone()];
+        for path in paths {
+            let sign = if path.try_exists()? { '+' } else { '-' };
+            lines.push(format!("{sign}{}", std::path::absolute(path)?.display()));
+        }
+        let path = path(directory, service);
+        durable::replace(&path, lines.join("\n").as_bytes())?;
+        Self::lock(path)
+    }
+
+    /// That of an interrupted repair.
+    pub fn find(directory: &Path, service: &str) -> anyhow::Result<Option<Self>> {
+        let path = path(directory, service);
+        path.try_exists()?.then(|| Self::lock(path)).transpose()
+    }
+
+    fn lock(path: PathBuf) -> anyhow::Result<Self> {
+        let file = File::options().write(true).open(&path)?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self { path, _lock: file }),
+            Err(TryLockError::WouldBlock) => {
+                bail!("another `ozone repair` is running: {} is locked", path.display())
+            }
+            Err(TryLockError::Error(error)) => Err(error.into()),
+        }
+    }
+
+    /// Puts the former files back, and keeps the unfinished ones. This too can be interrupted and repeated.
+    pub fn undo(self) -> anyhow::Result<()> {
+        let text = fs::read_to_string(&self.path)?;
+        let Some((suffix, entries)) = text.split_once('\n') else { return Ok(()) };
+        for entry in entries.lines().rev() {
+            let Some((sign @ ("+" | "-"), path)) = entry.split_at_checked(1) else {
+                bail!("{} is corrupt", self.path.display());
+            };
+            let path = Path::new(path);
+            let kept = path.with_added_extension(suffix);
+            let was_moved = kept.try_exists()?;
+            if (was_moved || sign == "-") && path.try_exists()? {
+                let mut number = 1;
+                let unfinished = |number| kept.with_added_extension(format!("unfinished{number}"));
+                while unfinished(number).try_exists()? {
+                    number += 1;
+                }
+                durable::rename(path, &unfinished(number))?;
+            }
+            if was_moved {
+                durable::rename(&kept, path)?;
+            }
+        }
+        self.finish()
+    }
+
+    /// Lets the daemon start.
+    pub fn finish(self) -> anyhow::Result<()> {
+        Ok(durable::remove(&self.path)?)
+    }
+}
