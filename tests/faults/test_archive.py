@@ -11,9 +11,10 @@ import pytest
 
 from tests.faults.reply_dropper import ReplyDropper
 from tests.harness import manual
-from tests.harness.archives import KEYS_FILE, PAGE, await_complete, new_key
+from tests.harness.archives import KEYS_FILE, await_complete, new_key
 from tests.harness.configuration import read_site
 from tests.harness.machines import BUCKET
+from tests.harness.operated import RECOVERY_PAGE
 from tests.harness.restorable import Restorable, restorable
 from tests.harness.settings import FAST_ARCHIVE_CHECKS, FREQUENT_ARCHIVE_CHECKPOINTS, MINUTE, NO_ARCHIVE
 
@@ -45,7 +46,8 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     after = moment()
     cluster.let_deletions_run()
     inspect, restore = (
-        [before if word == "TIME" else word for word in manual.commands(PAGE, "Undo a mass deletion", block)[0][1:]] for block in (0, 1)
+        [before if word == "TIME" else word for word in manual.commands(RECOVERY_PAGE, *place)[0][1:]]
+        for place in (("Inspect an earlier state", 0), ("Undo a mass deletion", 1))
     )
     spare = cluster.spare_om()
     error = failure_of(cluster, "om2", "-D", f"ozone.metadata.dirs={cluster.root / 'data/om1'}", *inspect)
@@ -149,7 +151,7 @@ def test_changes_of_the_key_file_keep_the_window(clusters):
     restart_with(right := new_key(cluster.root))
     cluster.offline("om1", *restore, unencrypted, "--dry-run")
     cluster.await_clean_status()
-    (oldest,) = re.findall(r"restores back to (.* UTC)", cluster.admin.run("admin", "status"))
+    (oldest,) = re.findall(r"can restore from (.*? UTC)", cluster.admin.run("admin", "status"))
     cluster.offline("om1", *restore, oldest, "--dry-run")
     cluster.put("later", 1_000)
     encrypted = moment()
@@ -163,7 +165,7 @@ def test_changes_of_the_key_file_keep_the_window(clusters):
         file.write((other / "archive.keys").read_text().replace("key1 =", "wrong ="))
     restart_with(right)
     cluster.await_clean_status()
-    assert f"restores back to {oldest}" in cluster.admin.run("admin", "status")
+    assert f"can restore from {oldest}" in cluster.admin.run("admin", "status")
     cluster.offline("om1", *restore, encrypted, "--dry-run")
     cluster.down("om1")
     cluster.offline("om1", *restore, unencrypted)

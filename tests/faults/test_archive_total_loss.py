@@ -11,10 +11,10 @@ import pytest
 from tests.faults.archive_load import Features, Writer
 from tests.faults.realms import kerberized
 from tests.harness import manual
-from tests.harness.archives import LOSS_SECONDS, PAGE, await_complete, new_key
+from tests.harness.archives import LOSS_SECONDS, await_complete, new_key
 from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
-from tests.harness.operated import Operated
+from tests.harness.operated import RECOVERY_PAGE, Operated
 from tests.harness.settings import FREQUENT_ARCHIVE_CHECKPOINTS
 
 pytestmark = pytest.mark.virtual
@@ -58,7 +58,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
             writer.stopped.set()
             writer.join()
 
-        (_, *rebuild), *_ = manual.commands(PAGE, "Rebuild the cluster")
+        (_, *rebuild), *_ = manual.commands(RECOVERY_PAGE, "Rebuild the cluster")
         output = cluster.on("om1", *cluster.as_scm("scm1"), *(cluster_id if word == "CID" else word for word in rebuild))
         assert "has all changes up to" in output, output
         cluster.up("scm1", "om1")

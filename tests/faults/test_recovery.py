@@ -18,7 +18,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import deployed
 from tests.harness.disks import DISK_BYTES
 from tests.harness.machines import BUCKET
-from tests.harness.operated import KINDS, SHUTDOWN_SECONDS_MAX, SIZES, Operated
+from tests.harness.operated import KINDS, MEMBERS_PAGE, SHUTDOWN_SECONDS_MAX, SIZES, Operated
 
 pytestmark = pytest.mark.virtual
 
@@ -128,7 +128,7 @@ def test_all_lost_oms_are_restored_from_a_backup(cluster, note):
     cluster.wipe(*cluster.oms)
     cluster.on("om1", "repair", "restore", cluster.backup, "--om", "--dry-run")
     assert not (cluster.data("om1") / "om.db").exists(), "a dry run has restored"
-    cluster.follow("Restore", "om1")
+    cluster.follow("Rebuild the cluster", "om1", block=1, options=["--force"])
     cluster.await_ready("om1")
     cluster.replace("om2", "om3")
     cluster.await_ready(*cluster.oms)
@@ -154,7 +154,7 @@ def test_former_oms_stay_down_after_a_recovery(unstarted, note):
     cluster.down("om3")
     lost = max(generation() for _ in range(5))
     cluster.down("om1", "om2")
-    cluster.follow("Recover from the survivor", "om3")
+    cluster.follow("Recover from the survivor", "om3", options=["--state", "1", "--force"])
     cluster.await_problem("deletions: on hold")
     assert generation() > lost, "an ID of the lost history was used again"
     cluster.down("om3")
@@ -173,7 +173,7 @@ def test_scm_is_rebuilt_without_a_backup(cluster, note):
     cluster.write_to_new_containers()
     cluster.wipe(*cluster.scms)
     cluster.down(*cluster.oms, "dn1")
-    cluster.follow("Rebuild SCM", "scm1", CID=cluster.cluster_id())
+    cluster.follow("Rebuild the cluster", "scm1", CID=cluster.cluster_id())
     cluster.up(*cluster.oms, "dn1")
     cluster.replace("scm2", "scm3")
     cluster.release()
@@ -226,7 +226,7 @@ def test_all_lost_scms_are_restored_from_a_backup(cluster, note):
     cluster.write_to_new_containers()
     containers = set(cluster.admin.containers())
     cluster.wipe(*cluster.scms)
-    cluster.follow("Restore", "scm2")
+    cluster.follow("Rebuild the cluster", "scm2", block=1)
     cluster.replace("scm1", "scm3")
     cluster.restart(*cluster.oms, *cluster.datanodes)
     cluster.release()
@@ -252,7 +252,7 @@ def test_a_torn_raft_log_needs_only_a_restart(cluster, note):
         assert segments, f"{name} has no open segment"
         for segment in segments:
             tear(segment)
-    cluster.follow("A torn log", *machine)
+    cluster.follow("A torn log", *machine, page=MEMBERS_PAGE)
     cluster.verify()
     # The majorities now need the members whose logs were torn.
     cluster.crash("scm2", "om2", "dn2")
@@ -300,14 +300,14 @@ def test_fsck_names_the_keys_of_a_lost_disk(cluster, note):
     machine = (f"scm{datanode[-1]}", f"om{datanode[-1]}", datanode)
     cluster.wipe(*machine)
     cluster.await_problem(former_id)
-    cluster.follow("A lost disk", *machine)
+    cluster.follow("A lost disk", *machine, page=MEMBERS_PAGE)
 
     def findings() -> list[tuple[str, str]]:
         return sorted((key["path"], key["status"]) for key in cluster.fsck()["keys"])
 
     cluster.until("fsck names the lost keys, and no others", lambda: findings() == [(path, "MISSING") for path in lost], findings)
     for path in lost:
-        cluster.follow("A lost disk", "om2", block=1, KEY=path, ID=containers[path])
+        cluster.follow("A lost disk", "om2", block=1, page=MEMBERS_PAGE, KEY=path, ID=containers[path])
     for path in set(paths) - set(lost):
         assert cluster.admin.run("sh", "key", "cat", path) == source.read_text(), f"{path} has wrong bytes"
     cluster.verify()
@@ -332,7 +332,7 @@ def test_an_open_cluster_becomes_secure(unstarted, note):
     cluster.make_secure()
     cluster.up(*cluster.datanodes, *cluster.oms, *reversed(cluster.scms))
     read = cluster.verify()
-    folders = ["meta", "hdds/hdds"] if cluster.options.on_hosts else ["meta", "hdds/hdds", "ratis"]
+    folders = ["meta", "hdds/hdds", "hdds/raft-log" if cluster.options.on_hosts else "ratis"]
     for path in [cluster.data("om1"), cluster.data("scm1"), *(cluster.data("dn1") / folder for folder in folders)]:
         assert stat.S_IMODE(path.stat().st_mode) == 0o700, f"{path} is open to others"
     note(read)

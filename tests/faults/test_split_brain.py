@@ -61,6 +61,7 @@ def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     cluster.down(*rivals)
     cluster.up("scm1", "om1")
     cluster.leader("scms")
+    cluster.leader("ozoneManagers")
     note(replace_the_others(cluster))
 
 

@@ -8,7 +8,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Self
 
 from tests.harness import manual
@@ -18,6 +18,8 @@ from tests.harness.machines import Machines
 from tests.harness.objects import Objects
 from tests.harness.options import Options
 
+RECOVERY_PAGE = "recover/recovery.md"
+MEMBERS_PAGE = "recover/members.md"
 COMMAND_SECONDS_MAX = 120
 # The time within which SIGTERM must end a daemon, also without a quorum.
 SHUTDOWN_SECONDS_MAX = 10
@@ -72,13 +74,14 @@ class Operated(Machines):
         heading: str,
         *names: str,
         block: int = 0,
-        page: str = "recover/recovery.md",
+        page: str = RECOVERY_PAGE,
         execute: Callable[..., object] | None = None,
+        options: Sequence[str] = (),
         **values: object,
     ) -> None:
         """Runs a block of a page in docs/ on the machine of each daemon, without the commands for other kinds of daemons.
 
-        `values` are for its placeholders. `execute` takes the place of `on`.
+        `values` are for its placeholders, and `options` for a restore. `execute` takes the place of `on`.
         """
         values[manual.BACKUP] = self.backup
         for name in names:
@@ -91,7 +94,9 @@ class Operated(Machines):
                 if words in ([kind], ["om", "--bootstrap"]):
                     self.spawn(name, *self.config(name), *words)
                 else:
-                    (execute or self.on)(name, *(values.get(word, word) for word in words))
+                    # Without the flag, a restore would also take the machine's other stopped daemon.
+                    flags = [f"--{kind}", *options] if words[:2] == ["repair", "restore"] else []
+                    (execute or self.on)(name, *(values.get(word, word) for word in words), *flags)
 
     def replace(self, *names: str) -> None:
         self.follow("Replace a member", *names, block=1)
@@ -104,7 +109,7 @@ class Operated(Machines):
         self.await_problem("deletions: on hold")
         # A release before a datanode has reported leaves its containers to a second one.
         self.await_registration(*self.datanodes)
-        for _, *words in manual.commands("recover/recovery.md", "Release the hold"):
+        for _, *words in manual.commands(RECOVERY_PAGE, "Release the hold"):
             self.until("the hold is released", lambda words=words: self.admin.run(*words))
 
     def disk(self, name: str) -> str:

@@ -188,12 +188,12 @@ class Restorable(Machines):
         return own["ozone.om.address"]
 
 
-def restorable(clusters: Clusters, datanodes: int = 3, settings: dict[str, object] | None = None) -> Restorable:
-    """A running cluster with an empty bucket."""
+def restorable(clusters: Clusters, datanodes: int = 3, settings: dict[str, object] | None = None, started: int | None = None) -> Restorable:
+    """A running cluster with an empty bucket. By default, all its datanodes are `started`."""
     it = clusters.add(Restorable(clusters.options, datanodes, settings or {}))
-    it.start_new(datanodes)
+    it.start_new(started or datanodes)
     it.until("SCM leaves safe mode", it.is_out_of_safe_mode)
     it.admin.run("sh", "volume", "create", BUCKET.rsplit("/", 1)[0])
     it.admin.run("sh", "bucket", "create", BUCKET)
-    it.await_registration(*it.datanodes)
+    it.await_registration(*it.datanodes[:started])
     return it

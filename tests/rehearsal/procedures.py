@@ -8,7 +8,7 @@ from tests.harness import archives, manual, upgrade
 from tests.harness.clusters import fsck_problem
 from tests.harness.configuration import read_site
 from tests.harness.nbd import DISK
-from tests.harness.operated import remove
+from tests.harness.operated import RECOVERY_PAGE, remove
 from tests.rehearsal.cluster import HDFS_GATEWAYS, NBD, S3_GATEWAYS
 from tests.rehearsal.faults import hdfs_failover, one_away, waiting
 from tests.rehearsal.timeline import ADMIN, BLOCK, HDFS, JAVA, S3
@@ -96,7 +96,7 @@ class Operator:
                 site.crash(*site.managers)
                 remove([path for name in site.managers for path in site.files(name)])
                 disk.guest.process.kill()
-                (_, *command), *_ = manual.commands(archives.PAGE, "Rebuild the cluster")
+                (_, *command), *_ = manual.commands(RECOVERY_PAGE, "Rebuild the cluster")
                 # The command runs both daemons of the machine, and each has its own keytab.
                 keytabs = [f"-D{key}={value}" for key, value in read_site(site.root / "conf/scm1").items() if "keytab" in key and "scm" in key]
                 self.timeline.say(site.on("om1", *keytabs, *(site.cluster_id() if word == "CID" else word for word in command)))

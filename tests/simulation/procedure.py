@@ -65,8 +65,7 @@ class Procedure(Fault):
 
     def interrupt(self, choice: random.Random, name: str | None, *words: object) -> None:
         """Sometimes runs a command and kills it at one of its syncs or sends. If it has fewer, the caller runs it for the second time."""
-        # An interrupted `recover` cannot just be repeated: its error asks for files to be moved back by hand.
-        if choice.random() < 0.35 and "recover" not in words:
+        if choice.random() < 0.35:
             child = self.launch(name, *words)
             if control.stop_at(child.pid, choice.choice(["sync", "sync", "send"]), choice.randint(1, choice.choice([5, 40]))):
                 self.run.log("interrupted")

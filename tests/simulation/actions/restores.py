@@ -23,13 +23,13 @@ from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import SPARE, Procedure
 from tests.simulation.site import kind
 
-BACKUP_PAGE = "recover/backup.md"
 WINDOW, OPEN_KEY_AGE = "ozonide.om.archive.window", "ozone.om.open.key.expire.threshold"
 # By how much a follower on a healthy network can be behind.
 FOLLOWER_LAG_SECONDS = 0.1
 # Clients give up a connection after 5 s without an acknowledgement.
 LOST_REPLIES_SECONDS = 7
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
+NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
 
 
@@ -56,9 +56,24 @@ class Restores(Procedure):
         self.restored = 0.0
         # What a restore has left behind in the archive without saying so.
         self.abandoned = ""
+        self.has_one_command = "--state" in self.site.admin.run("repair", "restore", "--help")
         self.witnesses.change(random.Random(self.run.plan.schedule))
         # No restore goes back before the start of the other features.
         time.sleep(archives.LOSS_SECONDS)
+
+    def repair(self, choice: random.Random, name: str, options: list[object], earlier: list[object]) -> str:
+        """Runs `ozone repair restore`, or its `earlier` form, which is all that a released binary may have. Returns what it prints."""
+        words = ["repair", *(["restore", *options] if choice.random() < 0.75 and self.has_one_command else earlier)]
+        self.interrupt(choice, name, *words)
+        printed = self.on(name, *words, refusal=NEWER_STATE)
+        return self.on(name, *words, "--force") if NEWER_STATE in printed else printed
+
+    def bring_back(self, choice: random.Random, name: str, options: list[object], earlier: list[object]) -> str:
+        """Repairs only this daemon of its machine, and starts it."""
+        flag = f"--{kind(name)}"
+        printed = self.repair(choice, name, [flag, *options], [*earlier, flag])
+        self.site.up(name)
+        return printed
 
     def take_backup(self, choice: random.Random, is_protected: bool = True) -> Backup:
         path = self.site.root / f"backup{choice.randrange(3)}"
@@ -71,7 +86,6 @@ class Restores(Procedure):
 
     def choose_backup(self, choice: random.Random, needs_protection: bool) -> Backup:
         backup = choice.choice([it for it in self.backups if it.is_protected or not needs_protection] or [self.take_backup(choice)])
-        self.site.backup = backup.path
         self.witnesses.change(choice)
         return backup
 
@@ -99,7 +113,7 @@ class Restores(Procedure):
         is_newest = backup is self.backups[-1] and backup.began > self.restored
         promised = backup.keys if backup.is_protected else dict(backup.keys.items() & self.witnesses.state.items()) if is_newest else {}
         with self.spare_om() as spare:
-            self.follow(choice, "Get single keys back", spare, page=BACKUP_PAGE)
+            self.bring_back(choice, spare, ["--from", backup.path, "--inspect"], ["restore", backup.path, "--inspect"])
             self.await_ready(spare)
             self.witnesses.check("inspection of a backup", backup.keys, backup.keys.keys() - promised.keys(), self.site.host(spare))
 
@@ -193,7 +207,8 @@ class Restores(Procedure):
             self.site.network.set_cut(machine_of(name), hosts.CLIENT, False)
 
     def replace(self, choice: random.Random, names: list[str]) -> None:
-        self.follow(choice, "Replace a member", *(name for name in names if self.site.files(name)))
+        for name in filter(self.site.files, names):
+            self.repair(choice, name, [flag := f"--{kind(name)}"], ["reset", flag])
         self.follow(choice, "Replace a member", *names, block=1)
 
     def recover_survivors(self, choice: random.Random) -> None:
@@ -209,20 +224,22 @@ class Restores(Procedure):
                 self.lose(choice, peers)
             if kind(names[-1]) == "om":
                 self.run.roll_back(lost - FOLLOWER_LAG_SECONDS * bool(peers))
-            self.follow(choice, "Recover from the survivor", *names)
+            for name in names:
+                self.bring_back(choice, name, choice.choice([[], ["--state", 1]]), ["recover"])
 
     def restore_backup(self, choice: random.Random) -> None:
         names = self.choose_members(choice)
         backup, is_archived = self.choose_backup(choice, needs_protection=kind(names[-1]) == "om"), self.await_archive()
+        forms: tuple[list[object], list[object]] = (["--from", backup.path], ["restore", backup.path])
         with self.repairing(choice, "restore of a backup", names):
             lost = self.lose(choice, names + self.peers(names))
             if kind(names[0]) == "scm":
                 self.forget_protections(backup.began)
-                self.follow(choice, "Restore", names[0])
+                self.bring_back(choice, names[0], *forms)
             if kind(om := names[-1]) == "om":
                 is_wiped, self.witnesses.state = not self.site.files(om), dict(backup.keys)
                 self.run.roll_back(backup.began)
-                if "archive" not in self.follow(choice, "Restore", om) and is_archived and is_wiped:
+                if "archive, is newer" not in self.bring_back(choice, om, *forms) and is_archived and is_wiped:
                     self.abandoned = f"the backup lacks the writes of {lost - backup.began:.0f} s, which the archive has"
 
     def rebuild_from_datanodes(self, choice: random.Random) -> None:
@@ -235,12 +252,10 @@ class Restores(Procedure):
             if kind(names[0]) == "scm":
                 self.forget_protections(0)
             if kind(names[-1]) == "scm":
-                self.follow(choice, "Rebuild SCM", *names, CID=cluster_id)
+                self.bring_back(choice, names[0], ["--clusterid", cluster_id], ["rebuild", "--clusterid", cluster_id])
                 return
             self.run.roll_back(lost - archives.LOSS_SECONDS)
-            words = [cluster_id if word == "CID" else word for word in manual.commands(archives.PAGE, "Rebuild the cluster")[0][1:]]
-            self.interrupt(choice, names[-1], *words)
-            self.on(names[-1], *words)
+            self.repair(choice, names[-1], ["--clusterid", cluster_id], ["rebuild", "--clusterid", cluster_id])
             self.site.up(*names)
             self.admin("safemode", "wait", "--timeout", 180)
 
@@ -336,7 +351,7 @@ class Rewinds(Procedure):
         self.begin()
         self.choose_moment(choice)
         with self.restores.spare_om() as spare:
-            self.follow(choice, "Undo a mass deletion", spare, page=archives.PAGE, TIME=self.time)
+            self.bring_back(choice, spare, "--inspect")
             self.await_ready(spare)
             self.restores.witnesses.check(f"inspection of {self.time}", self.keys, om=self.site.host(spare))
 
@@ -350,4 +365,7 @@ class Rewinds(Procedure):
             self.stop(*self.site.oms)
             self.restores.witnesses.state = dict(self.keys)
             self.run.roll_back(self.moment - archives.LOSS_SECONDS)
-            self.follow(choice, "Undo a mass deletion", *names, block=1, page=archives.PAGE, TIME=self.time)
+            self.bring_back(choice, names[0])
+
+    def bring_back(self, choice: random.Random, name: str, *options: str) -> None:
+        self.restores.bring_back(choice, name, ["--at", self.time, *options], ["restore", "--from-datanodes", "--at", self.time, *options])
