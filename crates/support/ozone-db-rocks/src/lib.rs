@@ -8,6 +8,7 @@
 
 mod compaction;
 mod full_disk;
+mod manifest;
 mod recovery;
 mod statistics;
 
