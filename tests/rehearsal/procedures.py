@@ -85,7 +85,7 @@ class Operator:
         """All OMs and SCMs lose their disks under load. Clients begin no new requests until the gateways are back."""
         site, disk, gateways = self.site, self.load.disk, [*S3_GATEWAYS, *HDFS_GATEWAYS, NBD]
         archives.await_complete(site)
-        site.on("om1", *manual.commands(archives.PAGE, "Check it")[0][1:])
+        site.on("om1", *manual.commands("recover/retention.md", "What can be restored")[0][1:])
         interfaces = (S3, JAVA, HDFS, BLOCK, ADMIN)
         with self.timeline.event("rebuild", "all OMs and SCMs", waiting(*interfaces), interfaces):
             lost = time.monotonic()
