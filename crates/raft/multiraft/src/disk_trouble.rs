@@ -41,11 +41,10 @@ impl MultiRaft {
         self.disks().iter().any(|disk| disk.space().is_waiting())
     }
 
-    pub(crate) async fn measure_log_space(&self) {
+    pub(crate) fn measure_log_space(&self) -> tokio::task::JoinHandle<()> {
         let disks = self.disks().to_vec();
         let measure = move || disks.iter().for_each(|disk| disk.measure_space(FREE_BYTES_MIN));
-        // It is cancelled only when the runtime shuts down.
-        let _ = tokio::task::spawn_blocking(measure).await;
+        tokio::task::spawn_blocking(measure)
     }
 }
 

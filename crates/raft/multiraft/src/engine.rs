@@ -643,13 +643,12 @@ fn run_on_thread(id: GroupId, actor: Actor) -> Result<JoinHandle<()>, RaftError>
 /// The ticker task: sends a tick to each group whose deadline has passed, and once per `period` an early one to each leader.
 /// Heartbeats keep the deadlines of idle groups beyond the next period, so that they cause no other wake-up.
 async fn tick(engine: Weak<Engine>, clock: Arc<Clock>, period: Duration) {
+    // A follower's deadline is at least four heartbeats away.
+    let follower_period = TICK_PERIOD.min(4 * period);
     let (mut period_end, mut due) = (aligned_timers::next_tick(period), Vec::new());
     loop {
         let is_new_period = tokio::time::Instant::now() >= period_end;
-        if is_new_period {
-            period_end = aligned_timers::next_tick(period);
-        }
-        let mut next = Millis::MAX;
+        let (mut next, mut leads) = (Millis::MAX, false);
         {
             let Some(engine) = engine.upgrade() else { return };
             clock.look();
@@ -658,12 +657,16 @@ async fn tick(engine: Weak<Engine>, clock: Arc<Clock>, period: Duration) {
                 let deadline = group.deadline.load(Ordering::SeqCst);
                 let is_early =
                     is_new_period && matches!(group.leadership.borrow().role, Role::Leader { .. });
+                leads |= is_early;
                 if deadline > now && !is_early {
                     next = next.min(deadline);
                 } else if !group.ticking.swap(true, Ordering::AcqRel) {
                     due.push((group.clone(), is_early));
                 }
             }
+        }
+        if is_new_period {
+            period_end = aligned_timers::next_tick(if leads { period } else { follower_period });
         }
         // The scan ends first, or a group on another thread would cut the sleep short with its next deadline.
         let sleep = clock.sleep_until(next, period_end);

@@ -11,8 +11,10 @@ use crate::{GroupId, MultiRaft, PeerId, RaftError, RaftSettings, Role, StallDete
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// The same while its log is not written. These checks share their wake-ups with the heartbeats.
 const IDLE_LOOK_INTERVAL: Duration = RaftSettings::HEARTBEAT;
-/// The free space of an idle log is measured at one in this many checks, because that wakes another thread.
-const IDLE_LOOKS_PER_MEASUREMENT: usize = 4;
+/// The same for an idle follower, which sends no heartbeats.
+const FOLLOWER_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The free space of an idle log is measured only this often, because that wakes another thread.
+const IDLE_MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of a leadership transfer that an unfit leader starts by itself.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a leadership transfer that an operator requested.
@@ -35,7 +37,16 @@ impl<'a> Looks<'a> {
     }
 
     async fn wait(&mut self) {
-        aligned_timers::tick(if self.is_busy { LOOK_INTERVAL } else { IDLE_LOOK_INTERVAL }).await;
+        let following =
+            self.raft.leadership(self.id).filter(|it| it.borrow().role == Role::Follower);
+        match following {
+            _ if self.is_busy => aligned_timers::tick(LOOK_INTERVAL).await,
+            None => aligned_timers::tick(IDLE_LOOK_INTERVAL).await,
+            Some(mut leadership) => tokio::select! {
+                () = aligned_timers::tick(FOLLOWER_LOOK_INTERVAL) => {}
+                Ok(()) = leadership.changed() => {}
+            },
+        }
         let worked = self.raft.workload(self.id).map(|work| work.worked);
         self.is_busy = std::mem::replace(&mut self.worked, worked) != worked;
     }
@@ -95,9 +106,14 @@ impl MultiRaft {
 
     async fn watch_log_space(&self, id: GroupId) {
         let mut looks = Looks::new(self, id);
-        for look in (0..IDLE_LOOKS_PER_MEASUREMENT).cycle() {
-            if look == 0 || looks.is_busy || self.check_log_space().is_err() {
-                self.measure_log_space().await;
+        let (mut measuring, mut began) = (self.measure_log_space(), Instant::now());
+        loop {
+            let is_due = looks.is_busy
+                || began.elapsed() >= IDLE_MEASUREMENT_INTERVAL
+                || self.check_log_space().is_err();
+            // A measurement is not awaited, so that its end does not wake the runtime.
+            if is_due && measuring.is_finished() {
+                (measuring, began) = (self.measure_log_space(), Instant::now());
             }
             looks.wait().await;
         }

@@ -146,7 +146,7 @@ fn next_move(
     let old = moved.unwrap_or(first);
     Box::pin(async move {
         loop {
-            sleep(RESOLVE_INTERVAL).await;
+            aligned_timers::tick(RESOLVE_INTERVAL).await;
             let Ok(found) = lookup_host((host.as_str(), old.port())).await else { continue };
             let found: Vec<SocketAddr> = found.filter(|it| it.is_ipv4() == old.is_ipv4()).collect();
             if found.contains(&old) {

@@ -49,7 +49,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("hadoop-groups", &["hadoop-keystore", "ozone-config"]),
     ("hadoop-kms", &["hadoop-auth", "hadoop-keystore", "ozone-config"]),
     ("hadoop-auth", &["ozone-config"]),
-    ("ozone-transport", &[]),
+    ("ozone-transport", &["aligned-timers"]),
     (
         "hadoop-rpc",
         &[
