@@ -29,7 +29,7 @@ COVERS = {
     ("",): ("crates/", "proto/", "golden/"),
 }
 # These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
-NEED_THE_MACHINE = ("faults/test_silence", "s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
+NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
 WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
 OPTIONS = {
     # Its log shows each fault as it happens, also if the step passes or hangs.
@@ -48,6 +48,7 @@ IN_REAL_TIME = {
     "silence": pytest("faults/test_silence.py::test_silent_leaders_delay_no_request_too_long"),
     "degraded": pytest("faults/test_degraded.py::test_no_request_fails_while_a_machine_is_away[survivors-restart]"),
     "full-disks": pytest("faults/test_recovery.py::test_full_disks_fail_no_request"),
+    "deletions": pytest("faults/test_full_disks.py::test_deletions_free_space_in_open_containers"),
     "power-cut": pytest("faults/test_power_cuts.py::test_acknowledged_objects_survive_an_outage[short-loaded]"),
     "upgrade": LAST_RELEASE + pytest("faults/test_rolling_upgrade.py"),
 }
@@ -110,11 +111,10 @@ def step_of(name: str, tests: list[Test]) -> Step:
         return replace(step, command=LAST_RELEASE + command)
     if name.startswith("deploy/test_packages"):
         return replace(step, command=PACKAGES + command)
-    is_virtual = all("virtual" in test.markers for test in tests)
-    if name.startswith(NEED_THE_MACHINE) and not is_virtual:
+    if name.startswith(NEED_THE_MACHINE):
         return step
     # A test on hosts has the default timings, so in real time it mostly waits.
-    mostly_waits = not is_virtual and all("hosts" in test.markers for test in tests)
+    mostly_waits = all("hosts" in test.markers and "virtual" not in test.markers for test in tests)
     return replace(step, cores=2 if name.startswith(WITH_JAVA_DAEMONS) else 0.5 if mostly_waits else 1, minutes_max=60)
 
 

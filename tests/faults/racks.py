@@ -125,11 +125,11 @@ class Racks(Machines):
             self.filled = [row["containerID"] for row in rows]
             return sum(row["numberOfKeys"] for row in rows) == keys and not self.unhealthy(self.filled)
 
-        while len(self.filled) < containers:
+        while len(self.directories().keys() & self.admin.containers().keys()) < containers:
             self.admin.run("freon", "ockg", "-n", KEYS, "-t", 8, "-s", KEY_BYTES, "-p", f"fill{keys}")
             keys += KEYS
             self.admin.close_containers()
-            self.until(f"closed containers have all {keys} keys", are_closed, self.explain, CLOSE_SECONDS_MAX)
+        self.until(f"closed containers have all {keys} keys", are_closed, self.explain, CLOSE_SECONDS_MAX)
 
     def explain(self) -> str:
         return self.admin.attempt("admin", "container", "info", "--explain", *self.unhealthy(self.filled)[:3]).stdout

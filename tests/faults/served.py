@@ -2,7 +2,6 @@
 
 import contextlib
 import http.client
-import http.server
 import json
 import re
 from typing import Any
@@ -20,8 +19,6 @@ S3_PAGES = 19878
 
 
 class Served(Machines):
-    SHORT_TIMERS = {}
-
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object]) -> None:
         self.network = network
         super().__init__(options, len(DATANODES), settings | {"ozonide.nbd.address": "0.0.0.0", "hdds.scm.safemode.min.datanode": len(DATANODES)})

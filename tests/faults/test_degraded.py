@@ -13,7 +13,7 @@ from tests.harness.deployed import GATEWAY, Deployed, deployed
 from tests.harness.operated import SIZES
 from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 # The datanode is stale after five minutes, and dead after ten.
 OUTAGE_SECONDS = 15 * 60
@@ -62,9 +62,7 @@ def require_equal_replicas(cluster: Deployed) -> int:
     return cluster.until("each container has three equal replicas", count_if_equal, cluster.replica_states)
 
 
-@pytest.mark.parametrize(
-    "restarted", [(), pytest.param(("scm1", "scm2", "dn1", "dn2"), marks=pytest.mark.virtual)], ids=["survivors-stay", "survivors-restart"]
-)
+@pytest.mark.parametrize("restarted", [(), ("scm1", "scm2", "dn1", "dn2")], ids=["survivors-stay", "survivors-restart"])
 def test_no_request_fails_while_a_machine_is_away(clusters, restarted, note):
     """The daemons in `restarted` are killed and started meanwhile. Afterwards all replicas are equal."""
     step = "before"

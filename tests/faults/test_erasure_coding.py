@@ -15,13 +15,13 @@ from tests.harness import clients
 from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.operated import SECURE
-from tests.harness.settings import WITH_JAVA_DAEMONS
+from tests.harness.settings import SHORT_CONVERSION_GRACE, SHORT_LIFECYCLE_DAY, WITH_JAVA_DAEMONS
 
 # Around the borders of cells and stripes, and beyond the first PutBlock.
 SIZES = [5, 100_000, CELL, CELL + 1, 3 * CELL - 1, 3 * CELL, 4_294_304, 19 * CELL + 1]
 DATANODES = 7
 # Java daemons start slowly, and run their replication manager by these timers.
-JAVA_SETTINGS: dict[str, object] = {
+JAVA_SETTINGS = WITH_JAVA_DAEMONS | {
     "ozone.scm.stale.node.interval": "20s",
     "ozone.scm.dead.node.interval": "40s",
     "hdds.scm.replication.under.replicated.interval": "2s",
@@ -61,6 +61,7 @@ def reconstruct_and_depend_on_it(cluster: Machines, objects: Objects, lost: list
     return read
 
 
+@pytest.mark.virtual
 def test_objects_survive_a_power_cut_and_four_lost_datanodes(clusters, note):
     """All machines lose power under load. Afterwards two datanodes are lost for good, and then two more."""
     cluster = machines(clusters, SETTINGS, DATANODES)
@@ -80,6 +81,7 @@ def test_objects_survive_a_power_cut_and_four_lost_datanodes(clusters, note):
     note(reconstruct_and_depend_on_it(cluster, writers.objects, random.Random(cluster.options.seed).sample(cluster.datanodes, 2)))
 
 
+@pytest.mark.virtual
 def test_reconstruction_works_with_tls_and_tokens(clusters, note):
     cluster = machines(clusters, SETTINGS, DATANODES, on_images=False)
     cluster.admin.run("keys", "new", cluster.root / "cluster.keys")
@@ -95,7 +97,6 @@ def test_reconstruction_works_with_tls_and_tokens(clusters, note):
 class Mixed(Machines):
     """The daemons named in `java` are those of Java Ozone."""
 
-    SHORT_TIMERS = Machines.SHORT_TIMERS | WITH_JAVA_DAEMONS
     java: tuple[str, ...] = ()
 
     def program(self, name: str) -> pathlib.Path | str:
@@ -141,6 +142,7 @@ def test_reconstruction_works_with_java_datanodes(clusters, java_daemons, note):
     note(objects.verify())
 
 
+@pytest.mark.virtual
 def test_s3_objects_survive_four_lost_datanodes(clusters, note):
     """Objects and multipart uploads through S3 survive four datanodes, two at a time; `fsck` agrees with the namespace."""
     cluster = machines(clusters, SETTINGS, DATANODES, on_images=False)
@@ -154,14 +156,10 @@ def test_s3_objects_survive_four_lost_datanodes(clusters, note):
     note(reconstruct_and_depend_on_it(cluster, objects, ["dn6", "dn7"]))
 
 
+@pytest.mark.virtual
 def test_a_conversion_resumes_after_a_power_cut(clusters, note):
     """A job goes on after a power cut of all machines. A lifecycle rule converts the objects of S3. No block is left over."""
-    settings = SETTINGS | {
-        "ozonide.om.conversion.grace.period": "1s",
-        "ozonide.s3.lifecycle.day": "2s",
-        "ozone.block.deleting.service.interval": "2s",
-    }
-    cluster = machines(clusters, settings, DATANODES)
+    cluster = machines(clusters, SETTINGS | SHORT_CONVERSION_GRACE | SHORT_LIFECYCLE_DAY, DATANODES)
     cluster.begin(DATANODES)
     cluster.await_registration(*cluster.datanodes)
     objects = Objects(cluster)
@@ -198,6 +196,7 @@ def test_a_conversion_resumes_after_a_power_cut(clusters, note):
     note(reconstruct_and_depend_on_it(cluster, objects, ["dn6", "dn7"]))
 
 
+@pytest.mark.virtual
 def test_converted_keys_survive_without_chunk_sync(clusters, note):
     """Datanodes do not sync chunks. Keys that became replicated survive a power cut right afterwards, as they did before."""
     cluster = machines(clusters, SETTINGS | {"hdds.container.chunk.write.sync": "false"}, DATANODES)
@@ -212,14 +211,10 @@ def test_converted_keys_survive_without_chunk_sync(clusters, note):
     note(objects.verify())
 
 
+@pytest.mark.virtual
 def test_no_write_waits_for_a_hung_datanode(clusters, note):
     """Each of six datanodes hangs in turn, and never becomes stale. No write waits for the timeout of 30 s."""
-    settings = SETTINGS | {
-        "ozone.scm.ec.pipeline.minimum": 1,
-        "ozone.scm.ec.pipeline.per.volume.factor": 0,
-        "ozone.scm.stale.node.interval": "5m",
-        "ozone.scm.dead.node.interval": "10m",
-    }
+    settings = SETTINGS | {"ozone.scm.ec.pipeline.minimum": 1, "ozone.scm.ec.pipeline.per.volume.factor": 0}
     cluster = machines(clusters, settings, 6, on_images=False)
     cluster.begin(6)
     objects, seconds = Objects(cluster), []

@@ -13,6 +13,8 @@ from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import Objects, digest
 
+pytestmark = pytest.mark.virtual
+
 
 def one_container(clusters: Clusters, datanodes: int, settings: dict[str, object] | None = None) -> tuple[Machines, Objects, int]:
     """A cluster with eight keys of one stripe in one open container."""
@@ -68,8 +70,7 @@ def replace(cluster: Machines, *names: str) -> None:
 
 def test_datanodes_replaced_at_their_addresses_get_the_replicas(clusters, note):
     """Two datanodes are replaced at their addresses while a client writes to their old ids. The keys then depend on the new ones."""
-    timings = {"ozone.scm.stale.node.interval": "15s", "ozone.scm.dead.node.interval": "20s"}
-    cluster, objects, container = one_container(clusters, 5, timings)
+    cluster, objects, container = one_container(clusters, 5)
     before = directories(cluster, container)
     replace(cluster, before[1][0], before[2][0])
     cluster.until("the new datanodes register", lambda: len(cluster.admin.query("datanode", "list", "--json")) == 7)
@@ -174,9 +175,13 @@ def test_an_undecodable_block_holds_back_no_other(clusters, note):
     cluster.start_missing()
 
 
-def test_a_crashed_datanode_lacks_only_the_blocks_of_failed_writes(clusters, note):
-    """It has no cell of a short stripe, so the write fails only at its commit, which the other datanodes execute."""
-    cluster, objects, container = one_container(clusters, 5, {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"})
+@pytest.mark.parametrize("is_deletion_late", [False, True], ids=["deleted", "repaired"])
+def test_a_crashed_datanode_lacks_only_the_blocks_of_failed_writes(clusters, is_deletion_late, note):
+    """It has no cell of a short stripe, so the write fails only at its commit, which the other datanodes execute.
+
+    By default, the others delete those blocks before a repair can add them.
+    """
+    cluster, objects, container = one_container(clusters, 5, {"hdds.scm.block.deleting.service.interval": "1h"} if is_deletion_late else {})
     before = {index: name for index, (name, _) in directories(cluster, container).items()}
     cluster.admin.run("admin", "replicationmanager", "stop")
     cluster.crash(before[2])
@@ -187,7 +192,10 @@ def test_a_crashed_datanode_lacks_only_the_blocks_of_failed_writes(clusters, not
     blocks = {name: row["keyCount"] for name, row in cluster.admin.replicas(container).items()}
     assert blocks[before[2]] == 8 < blocks[before[1]], blocks
     cluster.admin.run("admin", "replicationmanager", "start")
-    cluster.until("the replica is repaired", lambda: "repaired blocks in place" in cluster.log(before[2]))
+    if is_deletion_late:
+        cluster.until("the replica is repaired", lambda: "repaired blocks in place" in cluster.log(before[2]))
+    else:
+        await_blocks(cluster, container, "CLOSED", 5, 8)
     cluster.crash(before[1], before[3])
     note(f"{objects.verify()}; blocks before the repair: {blocks}")
     cluster.start_missing()

@@ -7,7 +7,7 @@ from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, of_datano
 from tests.harness.process import run
 from tests.harness.settings import RESERVING_ON_SMALL_DISKS
 
-pytestmark = pytest.mark.usefixtures("private_namespaces")
+pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
 CYCLES = 5
 DISK_BYTES = 96 * MB
@@ -86,7 +86,6 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
     cluster.start_missing()
 
 
-@pytest.mark.virtual
 def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
     """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
     disks = of_datanodes("/hdds")
@@ -166,7 +165,7 @@ def test_writes_resume_once_a_full_metadata_disk_has_room(clusters, disks, setti
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_writes_wait_for_no_heartbeat_if_a_full_datanode_was_in_every_pipeline(clusters, role, note):
-    settings = {"hdds.heartbeat.interval": "60s", "ozone.scm.datanode.pipeline.limit": 1}
+    settings = {"ozone.scm.datanode.pipeline.limit": 1}
     cluster = small_disks(clusters, of_datanodes("/hdds", 4), DISK_BYTES, 4, settings)
     cluster.serve()
     cluster.slowest_write(MIXED, 1)

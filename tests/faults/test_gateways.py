@@ -13,7 +13,7 @@ import pytest
 from tests.faults.served import PORTS, S3_PAGES, Served, finish, served
 from tests.harness import hosts
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 MB = 1 << 20
 USED = "gateway_memory_used_bytes"

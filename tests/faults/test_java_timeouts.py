@@ -11,6 +11,7 @@ from tests.harness.configuration import read_site, write_site
 from tests.harness.latency import FAILOVER_SECONDS
 from tests.harness.machines import machines
 from tests.harness.operated import seconds_of
+from tests.harness.settings import DEFAULT_NODE_TIMEOUTS
 
 pytestmark = pytest.mark.hosts
 
@@ -55,7 +56,7 @@ def test_java_clients_leave_a_hung_and_a_silent_om_within_the_manuals_timeouts(c
 def test_java_readers_need_the_manuals_setting_to_leave_a_hung_datanode(clusters, is_advised, note):
     """By default, each request for 16 KB goes first to the datanode that led the list when the file was opened."""
     clients.require_java()
-    cluster = machines(clusters, {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}, 3, on_images=False)
+    cluster = machines(clusters, DEFAULT_NODE_TIMEOUTS, 3, on_images=False)
     cluster.begin(3)
     advice = manual.java_client_settings() if is_advised else {}
     write_site(cluster.conf, read_site(cluster.conf) | advice | {"ozone.client.read.timeout": "1s"})

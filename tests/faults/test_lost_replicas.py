@@ -84,6 +84,7 @@ def repairs(clusters: Clusters, pytestconfig: pytest.Config, note: Callable[[str
     return Repairs(clusters, pytestconfig, note)
 
 
+@pytest.mark.virtual
 def test_a_lost_datanode_is_re_replicated(repairs):
     cluster = repairs.start()
     repairs.lose(repairs.random.choice(cluster.holders()))
@@ -97,6 +98,7 @@ def test_a_lost_rack_is_re_replicated(repairs):
     repairs.lose(*(name for name in holders if cluster.rack(name) == rack))
 
 
+@pytest.mark.virtual
 def test_a_lost_disk_is_re_replicated(repairs):
     cluster = repairs.start()
     name = repairs.random.choice(cluster.holders())
@@ -107,6 +109,7 @@ def test_a_lost_disk_is_re_replicated(repairs):
         repairs.await_three_replicas()
 
 
+@pytest.mark.virtual
 def test_a_replica_with_a_bit_error_is_repaired(repairs):
     cluster = repairs.start(settings=FREQUENT_DATA_SCANS if is_virtual() else {})
     name = repairs.random.choice(cluster.holders())
@@ -148,9 +151,10 @@ def test_java_and_ozonide_datanodes_replicate_to_each_other(repairs, datanodes, 
         note(f"{crossed.count(True)} replicas went from Ozonide to Java, and {crossed.count(False)} from Java to Ozonide")
 
 
+@pytest.mark.virtual
 def test_decommissioning_estimates_its_end_and_fails_no_request(repairs, note):
     """Two datanodes leave, slowly enough for an estimate when a fifth of their containers is elsewhere."""
-    repairs.containers, repairs.rate = 200, 10
+    repairs.containers, repairs.rate = 200, 1 if is_virtual() else 10
     cluster = repairs.start(datanodes=7, settings={"ozonide.datanode.replication.bandwidth": "500KB"})
     leaving, estimates = repairs.random.sample(cluster.holders(), 2), []
 

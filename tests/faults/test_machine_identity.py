@@ -150,6 +150,7 @@ def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callab
     note(f"new pipelines after {seconds:.0f} s; {cluster.verify()}")
 
 
+@pytest.mark.virtual
 def test_two_machines_swap_their_addresses_while_they_run_and_while_they_are_off(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = deployed(clusters).start_with_objects(secure=False)
 
@@ -172,6 +173,7 @@ def test_two_machines_swap_their_addresses_while_they_run_and_while_they_are_off
     note(cluster.verify())
 
 
+@pytest.mark.virtual
 def test_a_datanode_stops_cleanly_with_a_dead_connection_on_each_port(clusters: Clusters) -> None:
     """A change of address leaves such connections."""
     cluster = deployed(clusters).start_with_objects(secure=False)
@@ -184,6 +186,7 @@ def test_a_datanode_stops_cleanly_with_a_dead_connection_on_each_port(clusters: 
     cluster.start_missing()
 
 
+@pytest.mark.virtual
 def test_a_local_cluster_keeps_its_datanodes_and_status_names_absent_ones(clusters: Clusters) -> None:
     clusters.enter_context(hosts.private_namespaces(clusters.root))
     cluster = clusters.add(LocalRun(clusters.binary, clusters.root, {}))
@@ -203,6 +206,7 @@ def test_a_local_cluster_keeps_its_datanodes_and_status_names_absent_ones(cluste
     assert "has not registered" not in status()
 
 
+@pytest.mark.virtual
 def test_status_shows_the_release_of_each_daemon(clusters: Clusters) -> None:
     clusters.enter_context(hosts.private_namespaces(clusters.root))
     cluster = clusters.add(LocalRun(clusters.binary, clusters.root, {}))

@@ -1,6 +1,6 @@
 """Power cuts and long outages: every acknowledged object must read back. Needs root.
 
-Each daemon has a loop-mounted ext4 image. A power cut shuts the file system down without a flush, so what was not synced is lost.
+Each daemon has a disk of its own, on which a power cut loses what was not synced.
 """
 
 import contextlib
@@ -20,7 +20,6 @@ from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile, Objects
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import run
-from tests.harness.settings import FAST_DELETION
 
 # Between the starts of datanodes that return in turn, the replication manager runs so often.
 PASSES_BETWEEN_RETURNS = 3
@@ -59,6 +58,7 @@ def return_in_turn(cluster: Machines, pipelines: dict[str, list[str]]) -> None:
 
 @pytest.mark.parametrize("under_load", [False, True], ids=["idle", "loaded"])
 @pytest.mark.parametrize("come_back", [return_after_seconds, return_together, return_in_turn], ids=["short", "long", "staggered"])
+@pytest.mark.virtual
 def test_acknowledged_objects_survive_an_outage(clusters, under_load, come_back, note):
     """All machines lose power. The datanodes return after seconds, or after SCM has removed their pipelines: together or in turn."""
     cluster = machines(clusters, HSYNC)
@@ -96,6 +96,7 @@ def datanodes_cut(clusters: Clusters, size: int, settings: dict[str, object], cl
     return cluster, objects
 
 
+@pytest.mark.virtual
 def test_small_keys_are_replayed_from_the_raft_log(clusters, note):
     """Small keys that only the Raft log has survive the removal of their pipeline."""
     cluster, objects = datanodes_cut(clusters, 4096, {})
@@ -129,6 +130,7 @@ def test_a_snapshot_during_the_replay_has_every_hsynced_byte(clusters, note):
     note(f"the snapshot has {size} bytes")
 
 
+@pytest.mark.virtual
 def test_block_files_of_open_containers_survive(clusters, note):
     """Keys of 100 KB in open containers survive a power cut of all datanodes."""
     cluster, objects = datanodes_cut(clusters, 102_400, {})
@@ -136,6 +138,7 @@ def test_block_files_of_open_containers_survive(clusters, note):
     note(objects.verify())
 
 
+@pytest.mark.virtual
 def test_closed_containers_survive_without_chunk_sync(clusters, note):
     """A CLOSED container is on disk, also with `hdds.container.chunk.write.sync=false`."""
     cluster, objects = datanodes_cut(clusters, 102_400, {"hdds.container.chunk.write.sync": "false"}, close=True)
@@ -143,6 +146,7 @@ def test_closed_containers_survive_without_chunk_sync(clusters, note):
     note(objects.verify())
 
 
+@pytest.mark.virtual
 def test_a_replay_counts_the_bytes_of_all_blocks(clusters, note):
     """After a replay of the Raft log, each closed replica counts the bytes of all its blocks."""
     written = 20 * 4096 + 200 * 102_400
@@ -156,13 +160,15 @@ def test_a_replay_counts_the_bytes_of_all_blocks(clusters, note):
     note(f"{result}; each datanode counts {written} bytes")
 
 
+@pytest.mark.virtual
 def test_a_deleted_replica_is_not_missing_after_a_power_cut(clusters):
-    cluster = machines(clusters, FAST_DELETION)
+    cluster = machines(clusters)
     cluster.begin()
     objects = Objects(cluster)
     objects.put([100_000])
     cluster.close_containers()
     cluster.admin.run("fs", "-rm", "-skipTrash", *(f"{BUCKET}/{name}" for name in objects.files))
+    cluster.POLL_SECONDS_MAX = cluster.POLL_SECONDS
     cluster.until("its replicas are deleted", lambda: all("to=DELETED" in cluster.log(name) for name in cluster.datanodes))
     # Longer than a deletion takes, and much shorter than the kernel's write-back.
     time.sleep(1)
@@ -176,6 +182,7 @@ def milestones(data: pathlib.Path) -> set[str]:
     return {f"{directory}/{name}" for directory, _, names in os.walk(data) for name in names if name in MILESTONES}
 
 
+@pytest.mark.virtual
 def test_a_first_start_survives_power_cuts(clusters, note):
     """`ozone local run --secure` loses power again and again during its first start, and starts all the same."""
     members, port = 3 if clusters.options.ha else 1, free_ports(3)

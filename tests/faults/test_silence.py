@@ -11,10 +11,9 @@ from tests.faults.timed_load import MACHINES, PHASES, REQUIREMENTS, loaded, s3_c
 from tests.harness import hosts, latency
 from tests.harness.operated import seconds_of
 
-pytestmark = pytest.mark.hosts
+pytestmark = [pytest.mark.virtual(requirements=REQUIREMENTS), pytest.mark.hosts]
 
 
-@pytest.mark.virtual(requirements=REQUIREMENTS)
 def test_silent_leaders_delay_no_request_too_long(clusters):
     """The leader of a pipeline falls silent, then that of the OMs, then that of the SCMs."""
     with loaded(clusters) as load:

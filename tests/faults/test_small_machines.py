@@ -16,6 +16,8 @@ from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
 from tests.harness.traffic import LoadBalancer, S3Client, Worker
 
+pytestmark = pytest.mark.virtual
+
 GB = 10**9
 # docs/operate/failures.md allows 3 s for a silent OM or SCM leader and 2 s for a silent datanode. One machine has all three.
 REQUEST_SECONDS_MAX = 5
@@ -46,7 +48,6 @@ def with_large_objects(clusters, disk_bytes: int) -> SmallDisks:
 
 @pytest.mark.usefixtures("private_namespaces")
 @pytest.mark.parametrize("aborted_uploads", [0, 6])
-@pytest.mark.virtual
 def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_uploads):
     cluster = with_large_objects(clusters, 25 * GB)
     large = [name for name, size in cluster.sizes.items() if size > MB]
@@ -69,7 +70,6 @@ def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_up
 
 
 @pytest.mark.usefixtures("private_namespaces")
-@pytest.mark.virtual
 def test_a_disk_takes_writes_until_it_is_full(clusters):
     cluster = with_large_objects(clusters, 10 * GB)
     for disk in cluster.disks.points:
@@ -81,7 +81,6 @@ def test_a_disk_takes_writes_until_it_is_full(clusters):
 
 
 @pytest.mark.usefixtures("private_namespaces")
-@pytest.mark.virtual
 def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachable(clusters):
     cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
@@ -102,7 +101,6 @@ def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachabl
 
 
 @pytest.mark.usefixtures("private_namespaces")
-@pytest.mark.virtual
 def test_uploads_that_queue_for_a_slow_disk_do_not_overfill_it(clusters):
     cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
@@ -202,7 +200,6 @@ def test_three_small_machines_need_no_setting(clusters, gigabytes, note):
 
 
 @pytest.mark.parametrize("left", [120 * MB, 0])
-@pytest.mark.virtual
 def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, left):
     """The Raft logs are on the data disks, as they are by default."""
     cluster = small_disks(clusters, of_datanodes("/a") + of_datanodes("/b"), 10 * GB)
@@ -220,7 +217,6 @@ def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, lef
     cluster.verify()
 
 
-@pytest.mark.virtual
 def test_scm_leaves_safe_mode_on_full_datanodes_without_a_pipeline(clusters):
     cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()

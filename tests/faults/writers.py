@@ -9,10 +9,13 @@ from collections.abc import Callable, Iterator
 from tests.harness import clients
 from tests.harness.machines import Machines
 from tests.harness.objects import HsyncedFile, Objects
+from tests.lockstep.control import is_virtual
 
 # Around the limits of small blocks, chunks and flushes; the largest first, so that the last writes are fresh at the cut.
 SIZES = (100_000_000, 17 << 20, (4 << 20) + 1, 1 << 20, 102_400, 65_537, 65_536, 4096, 100, 1)
 LOAD_SIZES = SIZES[2:]
+# The cut comes within the time of several writes.
+CUT_SECONDS_MAX = 0.05 if is_virtual() else 3
 # Each step of a writer takes a size.
 Step = Callable[[int], None]
 
@@ -55,8 +58,8 @@ class Writers:
         for thread in self.threads:
             thread.start()
         try:
-            self.cluster.until("the load is under way", lambda: len(self.objects) > before + 50)
-            time.sleep(random.Random(seed).uniform(0, 3))
+            self.cluster.wait_for("the load", lambda: len(self.objects) > before + 50, interval=0.01)
+            time.sleep(random.Random(seed).uniform(0, CUT_SECONDS_MAX))
             yield
         finally:
             stop.set()

@@ -15,7 +15,6 @@ from tests.harness.settings import FAST_FAILURE_DETECTION
 BUCKET = "/vol1/bucket1"
 # With default timers, the pause between two looks grows with the wait: in virtual time, the looks are what a wait costs.
 POLL_SHARE = 0.2
-POLL_SECONDS_MAX = 20
 
 T = TypeVar("T")
 
@@ -23,7 +22,7 @@ T = TypeVar("T")
 class Machines(Separate):
     # A test that is marked `virtual` has none of them.
     SHORT_TIMERS = FAST_FAILURE_DETECTION
-    POLL_SECONDS = 0.5
+    POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 20
 
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
         members = 3 if options.ha else 1
@@ -95,7 +94,7 @@ class Machines(Separate):
                 last = str(error)
             if (now := time.monotonic()) > end:
                 raise AssertionError(f"timed out waiting until {what}: {describe() or last}")
-            backoff = min(POLL_SHARE * (now - began), POLL_SECONDS_MAX, end - now) if self.has_default_timers else 0
+            backoff = min(POLL_SHARE * (now - began), self.POLL_SECONDS_MAX, end - now) if self.has_default_timers else 0
             time.sleep(max(self.POLL_SECONDS, backoff))
 
     def await_removal(self, pipelines: dict[str, list[str]]) -> None:
