@@ -14,6 +14,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY, deployed, machine_of
 from tests.harness.machines import BUCKET
 from tests.harness.operated import seconds_of
+from tests.harness.ozonide_hdfs import HSYNC
 from tests.harness.ports import listens
 from tests.simulation.clients.hdfs import rpc
 from tests.simulation.clients.hdfs.streams import HdfsWriter
@@ -90,7 +91,7 @@ def test_httpfs_lets_a_client_finish_an_upload_that_it_has_rejected(clusters: Cl
 
 
 def test_the_close_of_an_empty_append_can_be_retried_after_a_rename(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = deployed(clusters)
+    cluster = deployed(clusters, HSYNC)
     cluster.begin()
     gateway, path = cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "hdfs"), f"{BUCKET}/log"
     cluster.wait_for("the HDFS gateway", lambda: listens(f"{cluster.host(GATEWAY)}:{rpc.PORT}"), gateway)
