@@ -60,6 +60,8 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     cluster.down("om2", "om1")
     error = failure_of(cluster, "om1", *restore[:-1], "1h ago")
     assert "no state before" in error, error
+    listed = cluster.admin.run("admin", "recovery", "status")
+    assert "No hold" in listed and "kept for 24 hours" in listed, f"a rejected restore keeps deleted data: {listed}"
     for at, expected in ((before, keys), (after, later), (before, keys)):
         cluster.offline("om1", *restore[:-1], at)
         cluster.up("om1")

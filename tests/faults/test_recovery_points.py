@@ -75,7 +75,7 @@ def test_a_release_names_a_newer_state_and_keeps_it_with_its_data(clusters: Clus
     listed = cluster.admin.run("admin", "recovery", "status")
     restore(cluster, "--epoch", 0)
     cluster.verify(keys)
-    assert released.returncode == 0 and "The archive has a newer state" in released.stderr, released
+    assert released.returncode == 0 and "a restore has abandoned" in released.stderr, released
     assert "An abandoned history" in listed, listed
 
 
@@ -96,7 +96,7 @@ def test_a_release_finds_the_newer_state_on_datanodes_that_were_absent_at_the_re
     cluster.up(*new)
     cluster.await_hold()
     await_complete(cluster)
-    assert "The archive has a newer state" in cluster.admin.attempt("admin", "recovery", "release").stderr
+    assert "a restore has abandoned" in cluster.admin.attempt("admin", "recovery", "release").stderr
     assert "a restore has abandoned the changes" in cluster.status()["recoveryPoints"]
     restore(cluster, "--epoch", 0)
     cluster.verify(keys)

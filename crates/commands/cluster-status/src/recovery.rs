@@ -43,11 +43,12 @@ pub(crate) fn summary(archive: Option<&ArchiveState>, members: &[Member]) -> Str
 }
 
 /// What has caused each hold, and since when. An SCM that has lost its history takes every epoch for a new one, so its own hold
-/// stands for all.
+/// stands for all. A requested hold is not named beside that of the restore which it has prepared.
 pub fn hold_causes(state: &State) -> Vec<(String, u64)> {
     let own = state.holds.iter().find(|hold| hold.is_for_lost_history());
     let holds = own.map_or(&state.holds[..], std::slice::from_ref);
-    let mut causes: Vec<_> = holds.iter().map(|hold| (cause(hold), hold.since_ms)).collect();
+    let named = holds.iter().filter(|hold| !hold.is_requested || holds.len() == 1);
+    let mut causes: Vec<_> = named.map(|hold| (cause(hold), hold.since_ms)).collect();
     causes.dedup_by(|later, earlier| later.0 == earlier.0);
     causes
 }
@@ -60,7 +61,9 @@ fn cause(hold: &Hold) -> String {
         Some(epoch) => {
             format!("the OM service {} was restored from a backup or its archive", epoch.service)
         }
-        None if hold.is_requested => "an administrator has requested it".to_owned(),
+        None if hold.is_requested => {
+            "an administrator has requested it, or has begun a restore".to_owned()
+        }
         None => "SCM was restored, recovered or rebuilt".to_owned(),
     }
 }

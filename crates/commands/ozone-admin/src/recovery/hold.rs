@@ -58,7 +58,7 @@ fn consequences(
     let newer = match &points {
         Ok(points) => (points.histories.iter().find(|it| it.is_abandoned)).map(|it| {
             format!(
-                "The archive has a newer state than the restored one, with changes up to {}",
+                "The archive has a history that a restore has abandoned, with changes up to {}",
                 time(it.end_ms)
             )
         }),

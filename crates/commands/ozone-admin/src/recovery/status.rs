@@ -38,7 +38,7 @@ pub(super) fn newest_backups(state: &State) -> impl Iterator<Item = (&String, &B
 fn history(history: &History) -> String {
     let name = match history {
         History { is_current: true, .. } => "The current history",
-        History { is_abandoned: true, .. } => "An abandoned history, newer than the restored state",
+        History { is_abandoned: true, .. } => "An abandoned history",
         _ => "A former history",
     };
     let mut lines = vec![format!("  {name}: last change at {}", time(history.end_ms))];

@@ -23,10 +23,17 @@ pub(super) fn held_since(state: &State) -> Option<u64> {
         .min()
 }
 
+/// Since when holds keep the protections of spans from expiring. In a lost history, they may have ended.
+pub(super) fn expiry_paused_since(state: &State) -> Option<u64> {
+    let since_ms = state.holds.iter().map(|hold| hold.since_ms).min();
+    since_ms.filter(|_| !state.holds.iter().any(Hold::is_for_lost_history))
+}
+
 impl Core {
     pub(super) fn kept(&self, state: &State, now: Millis) -> Kept {
+        let expires = expiry_paused_since(state).is_none();
         let protected = |it: &Protection| {
-            let (to_ms, expires_ms) = (Some(it.since_ms), Some(it.until_ms));
+            let (to_ms, expires_ms) = (Some(it.since_ms), expires.then_some(it.until_ms));
             Some(KeptSpan { from_ms: it.from_ms?, to_ms, expires_ms })
         };
         let held = held_since(state).map(|from_ms| KeptSpan { from_ms, ..KeptSpan::default() });

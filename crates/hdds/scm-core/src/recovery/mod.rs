@@ -77,7 +77,10 @@ impl Ledger {
         let on_hold = |_| State { holds: vec![Hold::default()], ..State::default() };
         let mut state = State::decode(stored).unwrap_or_else(on_hold);
         state.holds.extend(self.own_hold());
-        state.protections.retain(|protection| self.earliest_wall(now) < protection.until_ms);
+        let (now_ms, paused_ms) = (self.earliest_wall(now), kept::expiry_paused_since(&state));
+        state.protections.retain(|it| {
+            it.from_ms.and(paused_ms).map_or(now_ms, |ms| ms.min(now_ms)) < it.until_ms
+        });
         state
     }
 

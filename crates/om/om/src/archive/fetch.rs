@@ -11,7 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use hdds_client::scm::{ScmBlockClient, ScmClient};
 use hdds_client::security::{ScmSecurityClient, SecretKeySource, SecuritySettings, Service};
 use hdds_client::{BlockSettings, Datanodes};
-use hdds_proto::recovery::{Command, METHOD, Request, Response, Retain};
+use hdds_proto::recovery::{Command, METHOD, Request, RequestHold, Response, Retain};
 use om_archive::{Fetched, Hdds, HddsSettings, Progress, Reader, Target, Wanted};
 use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
@@ -64,7 +64,7 @@ pub struct ArchiveQuery {
     /// Tells a rebuilt SCM which containers the archive has, so that the members which join next write one too.
     pub describes_containers: bool,
     /// The state will replace that of the stopped service, so SCM must keep its blocks until then.
-    pub extends_window: bool,
+    pub holds_deletions: bool,
     /// Only chooses the state.
     pub is_dry_run: bool,
 }
@@ -183,11 +183,6 @@ async fn fetch(
     let lock = lock.with_context(|| format!("failed to use {}", folder.display()))?;
     let Connection { scm, own, reader, cluster_id, _renewal } =
         Connection::open(conf, query).await?;
-    if query.extends_window && query.at_ms.is_some() && !query.is_dry_run {
-        extend_window(&scm, &reader.service)
-            .await
-            .context("failed to extend the archive's window")?;
-    }
     let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
     let absent_max = settings.archive.replication.required_nodes() / 2;
     let limits = RocksSettings {
@@ -202,8 +197,13 @@ async fn fetch(
         patience,
         report,
     };
-    let wanted = Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
-    let fetched = reader.fetch(&wanted, &target).await?;
+    let wanted = || Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
+    if query.holds_deletions && at_ms.is_some() && !query.is_dry_run {
+        // A time that is rejected must leave no hold.
+        reader.fetch(&wanted(), &Target { directory: None, ..target }).await?;
+        hold_deletions(&scm, &reader.service).await.context("failed to hold the deletions")?;
+    }
+    let fetched = reader.fetch(&wanted(), &target).await?;
     ensure!(
         fetched.cluster_id == cluster_id,
         "the archive is of the cluster {}, but SCM of {cluster_id}",
@@ -220,11 +220,13 @@ async fn fetch(
     Ok(Archived { fetched, folder: lock.map(|lock| (folder, lock)) })
 }
 
-/// Keeps what the window has now until the restored OM's hold does. An OM that is not on hold sets its own window again.
-async fn extend_window(scm: &ScmClient, service: &str) -> anyhow::Result<()> {
+/// Keeps the state from expiring before the restored OM starts. An SCM of an earlier release gets a longer retention time
+/// instead, which an OM resets once it is not on hold.
+async fn hold_deletions(scm: &ScmClient, service: &str) -> anyhow::Result<()> {
     let send = async |command| scm.call_extension::<Response>(METHOD, &Request { command }).await;
-    let state = send(None).await?.unwrap_or_default().state;
-    if let Some(known) = state.service(service).filter(|it| it.window_ms > 0) {
+    let Response { state, kept, .. } =
+        send(Some(Command::Hold(RequestHold {}))).await?.unwrap_or_default();
+    if let Some(known) = state.service(service).filter(|it| kept.is_none() && it.window_ms > 0) {
         let (service, window_ms) =
             (Some(service.to_owned()), known.window_ms.saturating_add(WINDOW_EXTENSION_MS));
         send(Some(Command::Retain(Retain { service, window_ms }))).await?;

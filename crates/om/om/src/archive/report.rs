@@ -62,7 +62,14 @@ impl Archive {
         let now_ms = self.now_ms();
         let spans = status.points.spans(status.epoch, now_ms).into_iter();
         let spans = spans.map(|span| (span.start().div_ceil(1_000), span.end() / 1_000));
-        let spans: Vec<_> = spans.filter(|(first, last)| first < last).collect();
+        let mut spans: Vec<_> = spans.filter(|(first, last)| first <= last).collect();
+        // The first checkpoint after a restore often leaves a gap that has no whole second.
+        spans.dedup_by(|later, earlier| {
+            let follows = later.0 <= earlier.1 + 1;
+            earlier.1 = if follows { later.1 } else { earlier.1 };
+            follows
+        });
+        spans.retain(|(first, last)| first < last);
         let newest =
             status.points.histories(now_ms).into_iter().find(|it| it.writer.epoch <= status.epoch);
         match newest {

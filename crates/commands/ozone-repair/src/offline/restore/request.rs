@@ -175,7 +175,7 @@ impl Request {
             (options.at.filter(|_| self.from.is_none()), options.epoch, options.stream);
         (query.service, query.cluster_id) = (options.service.clone(), options.cluster_id.clone());
         (query.force, query.is_dry_run) = (options.force, self.dry_run);
-        (query.accepts_any_service, query.extends_window) = (self.inspect, !self.inspect);
+        (query.accepts_any_service, query.holds_deletions) = (self.inspect, !self.inspect);
         query.describes_containers = !self.inspect && !self.dry_run;
         query
     }

@@ -37,6 +37,24 @@ fn a_shorter_retention_time_applies_only_to_later_blocks() {
 }
 
 #[test]
+fn the_states_of_a_former_retention_time_do_not_expire_during_a_hold() {
+    let mut it = Deleting::new();
+    it.retain(20_000);
+    let early_ms = it.world.now + 1;
+    it.world.now += 1_000;
+    it.retain(0);
+    let later = it.allocate();
+    it.delete_retained(later);
+    it.world.now += 5_000;
+    assert_eq!(it.sent(), [later]);
+    it.world.command(Command::Hold(RequestHold {}));
+    it.world.now += 30_000;
+    assert!(it.kept().contains(early_ms));
+    it.world.release(&original());
+    assert!(!it.kept().contains(early_ms));
+}
+
+#[test]
 fn an_expiry_spares_protected_backups_unless_it_names_them_and_a_preview_changes_nothing() {
     let mut it = Deleting::new();
     it.retain(DAY_MS);
