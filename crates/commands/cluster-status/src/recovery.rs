@@ -17,6 +17,9 @@ pub struct Recovery {
     /// Whether one of the holds is for a lost part of SCM's history.
     #[serde(skip)]
     pub(crate) has_lost_history: bool,
+    /// Whether no restore has followed a requested hold.
+    #[serde(skip)]
+    pub(crate) awaits_restore: bool,
     /// Nothing is deleted until an administrator releases the hold.
     pub on_hold: bool,
     /// Of several OM services, the oldest.
@@ -79,6 +82,7 @@ impl From<Response> for Recovery {
                 .map(|(it, since)| (it, seconds(since)))
                 .collect(),
             has_lost_history: state.holds.iter().any(Hold::is_for_lost_history),
+            awaits_restore: matches!(&state.holds[..], [hold] if hold.is_requested),
             on_hold: !state.holds.is_empty(),
             newest_backup_age_seconds: complete.map(|backup| seconds(backup.taken_ms)).max(),
             protected_backups: state.protections.iter().filter(|it| it.is_backup()).count(),

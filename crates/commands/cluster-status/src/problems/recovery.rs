@@ -60,6 +60,9 @@ pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {
     let has_lost_history = storage.recovery.as_ref().is_some_and(|it| it.has_lost_history);
     let holds = holds.map(|(cause, seconds)| {
         let mut found = hold(cause).lasting(Some(*seconds));
+        if storage.recovery.as_ref().is_some_and(|it| it.awaits_restore) {
+            found.advice = "get the deleted keys back with `ozone repair restore --at TIME` (docs/recover/recovery.md); only then run `ozone admin recovery release`".to_owned();
+        }
         if has_lost_history {
             found.cluster_action += ". SCM may have forgotten protections, so backups and states before the retention time may lose data after the release";
         }
