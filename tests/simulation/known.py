@@ -9,7 +9,6 @@ CASES: dict[str, str] = {
     "a colleague's copy onto itself takes a file from its owner": (
         r"^access: [^:]* unasked: after the colleague \w+ copies modes/(\S+) onto itself [^}]*}: \1 "
     ),
-    "the restore of a backup ignores a newer archive": r"gives up a newer state without naming it: the backup lacks",
 }
 
 

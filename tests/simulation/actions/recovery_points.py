@@ -26,7 +26,7 @@ def text(seconds: float) -> str:
 
 
 class RecoveryPoints(Procedure):
-    NAME, CHANCE, NEEDS, EXCLUDES, ORDER = "recovery-points", 0, ("restores",), ("rewinds",), 9
+    NAME, CHANCE, NEEDS, EXCLUDES, ORDER = "recovery-points", 0.15, ("restores",), ("rewinds",), 9
     SETTINGS = {WINDOW: f"{DAY}s"}
 
     @staticmethod
@@ -35,7 +35,6 @@ class RecoveryPoints(Procedure):
 
     def start(self) -> None:
         self.restores, self.offers, self.retention = self.run.feature(Restores), Offers(), DAY
-        self.restores.await_archive()
         self.change_keys(random.Random(self.run.plan.schedule + 1))
         self.run.repeat("losses", 0.5, lambda _: self.note_losses())
         self.run.repeat("offers", 20, lambda _: self.look())
@@ -46,20 +45,21 @@ class RecoveryPoints(Procedure):
 
     def look(self) -> Json:
         """An OM that has just started offers nothing until it has listed the archive."""
-        archive = (report := self.truth.look()).get("archive") or {}
-        if archive.get("restorable") and archive.get("summary") and not self.run.steps_have_ended.is_set():
+        archive = (report := self.truth.look()).get("archive")
+        is_known = archive["restorable"] and archive.get("summary") if archive else not report["notDiagnosed"]
+        if is_known and not self.run.steps_have_ended.is_set():
             self.offers.check(report, time.time())
         return report
 
     def begin(self) -> Json:
         """The last release has neither the offer nor the commands."""
-        if "recoveryPoints" not in super().begin():
+        if "recoveryPoints" not in (report := super().begin()):
             raise Inapplicable
-        self.restores.await_archive()
-        return self.look()
+        return report
 
     def change_keys(self, choice: random.Random) -> Moment:
-        """Returns a moment before the change."""
+        """Returns a moment before the change. With a retention time, it has to be offered."""
+        self.restores.await_archive()
         time.sleep(archives.LOSS_SECONDS)
         moment = Moment(time.time(), time.monotonic(), dict(self.restores.witnesses.state), self.retention, self.retention)
         time.sleep(archives.LOSS_SECONDS)
@@ -159,6 +159,7 @@ class RecoveryPoints(Procedure):
     @action(covers=["admin recovery test", "admin recovery status"])
     def test(self, choice: random.Random) -> None:
         self.begin()
+        self.restores.await_archive()
         if "Recovery: can restore" not in (printed := self.admin("recovery", "status")):
             raise Violation("truth: status is clean, but nothing can be restored", printed)
         backups = [[it.path] for it in self.restores.backups if it.is_protected]

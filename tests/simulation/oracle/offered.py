@@ -19,8 +19,6 @@ class Moment:
     # The retention time that was set then, and the shortest since.
     retention: float
     shortest: float
-    # Since `status` has offered it, unless it was given up.
-    is_promised: bool = False
 
 
 class Offers:
@@ -35,10 +33,8 @@ class Offers:
         """A report with a problem may offer less, but the next without one must offer everything again."""
         offered = self.among(report)
         for it in self.moments:
-            if it in offered:
-                it.is_promised = True
-            elif it.is_promised and not report["problems"] and now + MARGIN_SECONDS < it.time + it.retention:
-                details = f"{it.time:.0f}, {now - it.time:.0f} s ago, is not within {report['archive']}"
+            if it not in offered and not report["problems"] and now + MARGIN_SECONDS < it.time + it.retention:
+                details = f"{it.time:.0f}, {now - it.time:.0f} s ago, is not within {report.get('archive')}"
                 raise Violation("truth: a recovery point is lost without notice", details)
 
     def set_retention(self, seconds: float) -> None:
