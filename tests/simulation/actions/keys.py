@@ -84,7 +84,7 @@ class Group(Linearizer):
 
 
 class Keys(Feature):
-    NAME, CHANCE, GATEWAYS = "keys", 0, ("s3g",)
+    NAME, CHANCE, GATEWAYS = "keys", 0.12, ("s3g",)
 
     def configure(self) -> None:
         self.site.gateways.append(GATEWAYS[1])
@@ -97,7 +97,7 @@ class Keys(Feature):
         self.groups: list[Group] = []
         for bucket, layout in BUCKETS.items():
             self.run.ozone("sh", "bucket", "create", f"/s3v/{bucket}", "--layout", layout)
-        self.run.repeat("racers", 5, self.race)
+        self.run.load("racers", 10, self.race)
 
     @contextlib.contextmanager
     def through(self, gateway: str) -> Iterator[ObjectStore]:

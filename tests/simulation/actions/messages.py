@@ -34,7 +34,7 @@ def is_explained(message: str, seconds: float, daemons: Collection[str]) -> bool
 
 
 class Messages(Feature):
-    NAME, CHANCE, NEEDS = "messages", 0, ("ofs",)
+    NAME, CHANCE, NEEDS = "messages", 0.12, ("ofs",)
 
     def start(self) -> None:
         self.systems = self.run.feature(FileSystems)

@@ -9,7 +9,7 @@ from tests.simulation.outcomes import Violation
 class Replicas(Feature):
     """`Objects` checks that these bytes are the right ones, and waits for replicas that cannot be read."""
 
-    NAME, CHANCE, NEEDS, ORDER = "replicas", 0, ("objects", "ofs"), 20
+    NAME, CHANCE, NEEDS, ORDER = "replicas", 0.15, ("objects", "ofs"), 20
 
     def verify(self) -> None:
         for bucket in (bucket for objects in all_objects(self.run) for bucket in objects.buckets):

@@ -13,14 +13,14 @@ PACKED = "ozonide.datanode.small.blocks.packed"
 class SmallContainers(Feature):
     """They close because they are full."""
 
-    NAME, CHANCE, NEEDS = "small-containers", 0, ("small-blocks",)
+    NAME, CHANCE, NEEDS = "small-containers", 0.15, ("small-blocks",)
     SETTINGS = FILLING_CONTAINERS
 
 
 class ShortLogs(Feature):
     """Raft logs are purged, so a member that returns needs a snapshot. The archive writes checkpoints and frees its garbage."""
 
-    NAME, CHANCE = "short-logs", 0
+    NAME, CHANCE = "short-logs", 0.3
     SETTINGS = {
         **FREQUENT_ARCHIVE_CHECKPOINTS,
         **{f"{log}.ratis.segment{size}": "64KB" for log in ("ozone.om", "ozone.scm.ha") for size in (".size", ".preallocated.size")},
@@ -37,14 +37,14 @@ class ShortLogs(Feature):
 class SmallChunks(Feature):
     """Clients send `WriteChunk` and `PutBlock` separately, as Java's do, and blocks outgrow their packs."""
 
-    NAME, CHANCE = "small-chunks", 0
+    NAME, CHANCE = "small-chunks", 0.15
     SETTINGS = {"ozone.client.stream.putblock.piggybacking": "false", "ozone.client.stream.buffer.size": "64KB"}
 
 
 class Packing(Fault):
     """Datanodes differ from each other, and from what they have stored before."""
 
-    NAME, CHANCE = "packing", 0
+    NAME, CHANCE = "packing", 0.06
     SETTINGS = {PACKED: "true"}
 
     @action()
