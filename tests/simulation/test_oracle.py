@@ -10,6 +10,7 @@ from tests.simulation import catalog
 from tests.simulation.layouts import LAYOUTS
 from tests.simulation.oracle.history import History
 from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency
+from tests.simulation.oracle.synced import Bounds, SyncedFile
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.plan import REAL_TIME, Plan, Scope, generate
 from tests.simulation.shrink import shrink
@@ -85,3 +86,14 @@ def test_shrinking_leaves_the_steps_that_the_failure_needs(tmp_path):
     shortest = shrink(plan, lambda shorter: set(needed) <= set(shorter.steps))
     shortest.save(tmp_path / "plan.json")
     assert Plan.load(tmp_path / "plan.json") == dataclasses.replace(plan, steps=needed, features=shortest.features)
+
+
+def test_a_read_at_the_instant_of_an_acknowledgement_must_see_it(monkeypatch):
+    monkeypatch.setattr(time, "monotonic", lambda: 7.0)
+    history, file = History("key", "old"), SyncedFile("log")
+    with history.writing("new"):
+        version = file.propose(b"")
+        version.content = b"synced"
+        file.acknowledge(version)
+    assert allowed(history) == {"new"}
+    assert file.possible(7.0) == [Bounds(6, b"synced")]

@@ -18,7 +18,7 @@ class Write(Generic[T]):
     began: float
     # When it was acknowledged or first read. A failed write can take effect at any later time.
     ended: float = math.inf
-    # A read that begins after this must not return it.
+    # A read that begins then or later must not return it. No virtual time passes between a response and the next request.
     replaced: float = math.inf
 
     def reject(self) -> None:
@@ -44,11 +44,11 @@ class History(Generic[T]):
 
     def possible(self, began: float) -> list[T]:
         """What a read may return that has begun then, and ends now."""
-        return [write.value for write in self.writes if write.replaced >= began]
+        return [write.value for write in self.writes if write.replaced > began]
 
     def check(self, began: float, value: T) -> None:
         """Call this when a read ends."""
-        sources = [write for write in self.writes if write.replaced >= began and write.value == value]
+        sources = [write for write in self.writes if write.replaced > began and write.value == value]
         if not sources:
             is_known = any(write.value == value for write in self.writes)
             rule = "bytes: an acknowledged write is lost or undone" if is_known else "bytes: a read returns what was never written"

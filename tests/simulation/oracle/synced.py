@@ -40,7 +40,7 @@ class Version:
     start: int
     # The times and lengths of the acknowledgements.
     synced: list[tuple[float, int]] = field(default_factory=list)
-    # A read that begins after this must not see it.
+    # A read that begins then or later must not see it.
     replaced: float = math.inf
     # The length with which another client has closed it.
     recovered: float = math.inf
@@ -49,7 +49,7 @@ class Version:
         return self.bounds(math.inf).length > self.start
 
     def bounds(self, began: float) -> Bounds:
-        return Bounds(next((length for at, length in reversed(self.synced) if at < began), self.start), self.content)
+        return Bounds(next((length for at, length in reversed(self.synced) if at <= began), self.start), self.content)
 
 
 class SyncedFile:
@@ -58,7 +58,7 @@ class SyncedFile:
 
     def possible(self, began: float) -> list[Bounds]:
         """What a read may return that has begun then, and ends now."""
-        return [it.bounds(began) for it in self.versions if it.replaced >= began]
+        return [it.bounds(began) for it in self.versions if it.replaced > began]
 
     def propose(self, content: bytes | None) -> Version:
         self.versions.append(Version(content, len(content or b"")))
