@@ -1,6 +1,7 @@
 """What the faults in `actions` share: choosing and aiming at a target, and what docs/operate/failures.md lets its absence cost."""
 
 import contextlib
+import itertools
 import random
 import signal
 import time
@@ -23,6 +24,8 @@ HEARTBEAT_SECONDS = 30
 NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 2 * HEARTBEAT_SECONDS
 # As in deploy/systemd.
 RESTART_SECONDS = 5
+# Enough for a start and an election.
+HEAD_START_SECONDS = 3
 # The features whose faults leave the disks as they were.
 TRANSIENT_FAULTS = ("crashes", "hangs", "network", "outages", "power")
 
@@ -108,9 +111,13 @@ class Fault(Feature):
             time.sleep(seconds)
 
     def start_again(self, names: list[str], choice: random.Random) -> None:
-        gap = choice.choice([0, 0, 0.3, 6])
-        for turn, name in enumerate(choice.sample(names, len(names))):
-            time.sleep(gap if turn else 0)
+        """Often the datanodes come last, since requests reach their first moments only if the other daemons already serve."""
+        gap, order, datanodes = choice.choice([0, 0, 0.3, 6]), choice.sample(names, len(names)), self.site.datanodes
+        if head_start := choice.choice([0, HEAD_START_SECONDS]):
+            order.sort(key=lambda name: name in datanodes)
+        for previous, name in itertools.pairwise([None, *order]):
+            if previous:
+                time.sleep(max(gap, head_start if name in datanodes and previous not in datanodes else 0))
             self.run.log(f"starting {name}")
             self.site.up(name)
 

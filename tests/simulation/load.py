@@ -14,7 +14,7 @@ BURST_DELAYS = (0.003, 0.05, 0.3, 1.5)
 # Events that are closer than this share a burst.
 BURST_INTERVAL_SECONDS = 0.2
 # During an outage, the requests of bursts would pile up.
-PENDING_MAX = 10
+PENDING_MAX = 8
 # So long after the last event, only this share of the requests is sent.
 CALM_SECONDS, CALM_SHARE = 30, 0.3
 

@@ -23,6 +23,8 @@ IO_ERRORS = ("Input/output error", "Read-only file system", "unrecoverable write
 SLOW_DISK_SECONDS = 5
 # An election and a request take at most so many syncs, one after the other.
 SYNCS_PER_REQUEST_MAX = 40
+# Of each sync. A few in a row outlast the shortest timeouts, but one does not look like a frozen disk.
+SLOW_STORAGE_SECONDS = 0.3
 
 
 class Disks(Fault):
@@ -42,9 +44,10 @@ class Disks(Fault):
 
     @action(weight=1.5)
     def slow_down_all(self, choice: random.Random) -> None:
-        """As on shared storage. Meanwhile the daemons of one machine or of a whole service crash, and have to recover."""
-        crashed, seconds = choice.choice([self.choose_disk(choice)[1], self.choose_group(choice)]), choice.choice([0.03, 0.15, 0.3, 0.3])
-        with self.slow_storage(seconds) as stall:
+        """As on shared storage. Meanwhile the daemons of one machine, of a service or of the cluster crash, and have to recover."""
+        everything = [name for name in self.site.processes if name not in self.site.gateways]
+        crashed = choice.choice([self.choose_disk(choice)[1], self.choose_group(choice), everything])
+        with self.slow_storage(SLOW_STORAGE_SECONDS) as stall:
             time.sleep(choice.uniform(0, 5))
             with self.hitting("crash", crashed) as crash:
                 self.site.crash(*crashed)

@@ -303,10 +303,19 @@ class Files(Feature):
             bucket.check(lambda: client.listing(bucket.path(path)), (tree.listing, path), is_read=True)
 
     def roll_back(self, since: float) -> None:
+        active = [it for it in self.buckets if not it.is_retired and it.restored < 0]
         for bucket in self.buckets:
             bucket.roll_back(since)
             bucket.is_retired = True
         self.buckets = [it for it in self.buckets if it.restored < since]
+        for bucket in active:
+            self.run.spawn("files after a restore", lambda bucket=bucket: self.verify_retired(bucket))
+
+    def verify_retired(self, bucket: Bucket) -> None:
+        """As soon as the calls that have waited through a restore have ended: the next restore could hide what they have done."""
+        while bucket.calls:
+            time.sleep(1)
+        self.verify_directory(bucket, "", random.Random(bucket.name))
 
     def verify(self) -> None:
         choice = random.Random(0)

@@ -22,7 +22,7 @@ from tests.simulation.outcomes import Failed, Inapplicable, Violation
 
 BUCKET = f"{VOLUME}/logs"
 SIZE_WEIGHTS = {1: 200, 700: 600, 5000: 180, 70_000: 19, 1_200_000: 1}
-LOGS_MAX, READERS_MAX, NAMES_MAX = 5, 3, 3
+LOGS_MAX, READERS_MAX, NAMES_MAX = 6, 3, 3
 SOFT_LIMIT_SECONDS = 60
 # A writer learns of a restore "within about 5 s": a lookup every 5 s, after one that may have waited as long for the OM.
 NOTICE_SECONDS = 10
@@ -84,6 +84,9 @@ class Logs(Feature):
         self.systems = self.run.feature(FileSystems)
         self.logs: list[Log] = []
         self.lasting: dict[Ofs | Hdfs, Log] = {}
+        # Other clients also leave these alone: the youngest log, and those whose writers have yet to notice a restore.
+        self.youngest: Log | None = None
+        self.surviving: list[Log] = []
         self.readers: list[OpenReader] = []
         # When the last restore has happened, and when all writers must have noticed it.
         self.restored = self.noticed = -math.inf
@@ -116,7 +119,7 @@ class Logs(Feature):
 
     def any_log(self, choice: random.Random) -> contextlib.AbstractContextManager[Log]:
         """Mostly one that is being written."""
-        free = [log for log in self.live() if not log.is_taken and log not in self.lasting.values()]
+        free = [log for log in self.live() if not log.is_taken and log not in (*self.lasting.values(), self.youngest, *self.surviving)]
         if not any(log.streams for log in free) and len(self.live()) < LOGS_MAX:
             free.append(self.create(choice.choice(self.systems.streaming), choice))
         if not (free := [log for log in free if not log.is_taken and not log.is_deleted]):
@@ -211,7 +214,7 @@ class Logs(Feature):
     def begin(self, choice: random.Random) -> None:
         if len(self.live()) >= LOGS_MAX:
             self.delete(choice)
-        self.create(choice.choice(self.systems.streaming), choice)
+        self.youngest = self.create(choice.choice(self.systems.streaming), choice)
 
     @action(weight=4, covers=["AllocateBlock", "CommitKey"])
     def hsync(self, choice: random.Random) -> None:
@@ -344,11 +347,12 @@ class Logs(Feature):
             log.is_in_doubt = True
             # The restored state may have given a fenced writer its lease back.
             log.streams = [it for it in log.streams if not it.may_fail]
+        self.surviving = [log for log in self.logs if log.streams]
         self.run.spawn("restore watch", self.await_restored)
 
     def await_restored(self) -> None:
         restored = self.restored
-        while self.run.attempt(lambda: self.systems.ofs.mkdirs(BUCKET)) != "succeeded":
+        while self.run.attempt(lambda: self.systems.ofs.listing(VOLUME)) != "succeeded":
             time.sleep(1)
         if restored == self.restored:
             self.noticed = time.monotonic() + NOTICE_SECONDS
@@ -358,7 +362,9 @@ class Logs(Feature):
             for log in self.live():
                 for stream in list(log.streams):
                     self.write(log, stream, choice)
-                self.check(log, choice.choice(self.systems.readers))
+                self.run.attempt(lambda log=log: self.check(log, choice.choice(self.systems.readers)))
+        if restored == self.restored:
+            self.surviving = []
 
     def verify(self) -> None:
         choice = random.Random(0)

@@ -9,6 +9,7 @@ from tests.harness import hosts
 from tests.harness.deployed import machine_of
 from tests.simulation.catalog import action
 from tests.simulation.fault import Fault, duration
+from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.site import GATEWAY_DIGIT
 
@@ -16,6 +17,8 @@ from tests.simulation.site import GATEWAY_DIGIT
 NEW_ADDRESS_SECONDS = 14
 # A link with this rate delays a request only by its round trips, and by the time that clients take to avoid it.
 AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
+# ozone.scm.datanode.pipeline.limit.
+PIPELINES_PER_DATANODE = 2
 
 
 class Links(Fault):
@@ -74,6 +77,23 @@ class Links(Fault):
             self.site.network.set_speed(machine_of(name), latency, rate)
             time.sleep(duration(choice))
             self.site.network.set_speed(machine_of(name))
+
+
+class Firewall(Fault):
+    NAME, NEEDS = "firewall", ("network",)
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.datanodes >= 5
+
+    @action()
+    def hide_from_clients(self, choice: random.Random) -> None:
+        """A datanode keeps the pipelines that it leads, and writers have to find others."""
+        site = self.site
+        name = self.choose_daemon(choice, site.datanodes[3:])
+        clients = [hosts.CLIENT, *sorted(set(map(machine_of, site.gateways)))]
+        with self.hitting("silence towards clients", [name], PIPELINES_PER_DATANODE * self.stall_without([name]), kind="network"):
+            self.run.feature(Links).cut(name, [(machine_of(name), other) for other in clients], choice)
 
 
 class Names(Fault):

@@ -5,6 +5,7 @@ import signal
 import time
 
 from tests.harness.deployed import machine_of
+from tests.lockstep.disk import SYNC_SECONDS
 from tests.simulation.catalog import action
 from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
@@ -12,6 +13,8 @@ from tests.simulation.outcomes import Inapplicable
 
 # Together they outlast each timer of a leader, while one interval is shorter than most.
 FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
+# Disks are busy for so long after a boot, which prolongs each stage of a start until requests meet it.
+BOOT_SECONDS, BOOT_SYNC_SECONDS = 6, 0.08
 
 
 class Crashes(Fault):
@@ -88,16 +91,30 @@ class Hangs(Fault):
 class Power(Fault):
     NAME, CHANCE = "power", 0.25
 
-    def cut(self, names: list[str], choice: random.Random) -> None:
+    def cut(self, names: list[str], choice: random.Random, may_write_back: bool = True) -> None:
         site, machines = self.site, sorted({machine_of(name) for name in names})
+        disks = [site.drives[machine] for machine in machines]
+        # The kernel's write-back leaves a state that is recent, and still behind.
+        if may_write_back and choice.random() < 0.6:
+            for disk in disks:
+                disk.sync()
+            time.sleep(choice.uniform(1, 4))
         with self.aimed_at(choice.choice(names), choice):
             self.run.log(f"cutting the power of {' '.join(machines)}")
-            site.network.cut_power(machines, [site.drives[machine] for machine in machines])
+            site.network.cut_power(machines, disks)
             site.crash(*names)
         self.hold(names, duration(choice))
         for machine in machines:
             site.network.set_connected(machine, True)
+        busy = disks if len(disks) > 1 and choice.random() < 0.6 else []
+        for disk in busy:
+            disk.slow(BOOT_SYNC_SECONDS)
         self.start_again(names, choice)
+        for _ in range(BOOT_SECONDS // 2 if busy else 0):
+            time.sleep(2)
+            self.run.burst()
+        for disk in busy:
+            disk.slow(SYNC_SECONDS)
 
     @action(weight=2)
     def of_machine(self, choice: random.Random) -> None:
@@ -114,7 +131,7 @@ class Power(Fault):
                 self.site.crash(*names)
             self.site.up(*names)
             time.sleep(choice.choice([0, 0.03, 2]))
-            self.cut(names, choice)
+            self.cut(names, choice, may_write_back=False)
 
     @action(weight=2)
     def of_several_machines(self, choice: random.Random) -> None:
@@ -128,7 +145,7 @@ class Power(Fault):
 
 
 class Outages(Fault):
-    NAME, CHANCE = "outages", 0.15
+    NAME, CHANCE = "outages", 0.2
 
     @action(weight=2)
     def kill(self, choice: random.Random) -> None:
@@ -137,6 +154,25 @@ class Outages(Fault):
                 self.site.crash(*names)
             self.hold(names, max(duration(choice), duration(choice)))
             self.start_again(names, choice)
+
+    @action(weight=2)
+    def leave_stale_member(self, choice: random.Random) -> None:
+        """A member that has missed writes returns when its peers are gone. It is alone at first, and then a part of a bare majority."""
+        site = self.site
+        group = choice.choice([site.datanodes, site.datanodes, *([site.oms, site.scms] if site.layout.is_ha else [])])
+        stale = self.choose_daemon(choice, group)
+        if self.run.faulty_machines or not (peers := [name for name in group if name != stale and name in site.processes]):
+            raise Inapplicable
+        with self.hitting("crash of one and then of the others", [stale, *peers]):
+            site.crash(stale)
+            time.sleep(max(duration(choice), duration(choice)))
+            with self.aimed_at(choice.choice(peers), choice):
+                site.crash(*peers)
+            choice.shuffle(peers)
+            for returning in ([stale], peers[1:]):
+                self.start_again(returning, choice)
+                time.sleep(duration(choice))
+            self.start_again(peers[:1], choice)
 
     @action()
     def hang(self, choice: random.Random) -> None:
