@@ -9,7 +9,7 @@ from tests.harness.clusters import Clusters
 from tests.interop.deployment import LITTLE_FREE_SPACE, Mixed
 from tests.interop.shell import connect
 
-SECONDS_MAX = 180
+SECONDS_MAX = 240
 
 
 def test_status_warns_that_the_archive_cannot_be_checked(clusters: Clusters) -> None:

@@ -63,14 +63,15 @@ class Procedure(Fault):
             raise Violation("truth: a command of the manual fails", f"{' '.join(map(str, words))} on {name or 'the client'}: {output[-1500:]}")
         return output
 
-    def interrupt(self, choice: random.Random, name: str | None, *words: object) -> None:
-        """Sometimes runs a command and kills it at one of its syncs or sends. If it has fewer, the caller runs it for the second time."""
+    def interrupt(self, choice: random.Random, name: str | None, *words: object) -> str:
+        """Sometimes runs a command, kills it at one of its syncs or sends, and returns what it has printed. With fewer, it finishes."""
         if choice.random() < 0.35:
             child = self.launch(name, *words)
             if control.stop_at(child.pid, choice.choice(["sync", "sync", "send"]), choice.randint(1, choice.choice([5, 40]))):
                 self.run.log("interrupted")
             child.kill()
-            child.communicate()
+            return child.communicate()[0]
+        return ""
 
     def follow(self, choice: random.Random, heading: str, *names: str, **options: Any) -> str:
         """`Operated.follow` with interruptions. Returns what the commands print."""

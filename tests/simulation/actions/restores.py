@@ -167,8 +167,7 @@ class Restores(Procedure):
 
     def release(self, choice: random.Random) -> None:
         (_, *words), *_ = manual.commands("recover/recovery.md", "Release the hold")
-        self.interrupt(choice, None, *words)
-        printed = self.on(None, *words)
+        printed = self.interrupt(choice, None, *words) + self.on(None, *words)
         if self.abandoned and "archive" not in printed:
             self.run.report(Violation("truth: a restore gives up a newer state without naming it", self.abandoned))
         self.abandoned = ""
