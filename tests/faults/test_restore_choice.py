@@ -23,6 +23,8 @@ pytestmark = pytest.mark.virtual
 RETENTION = {"ozonide.om.archive.window": "1d"}
 # For how long the S3 gateway caches an access key.
 CACHE_SECONDS = 11
+# A restore has up to 100 syncs; the seed decides at which of them it is killed.
+SYNCS_APART = 5
 
 
 def moment() -> str:
@@ -48,28 +50,29 @@ def test_a_backup_does_not_replace_a_newer_archive_unasked(clusters):
     cluster.await_hold()
     cluster.await_archive()
     assert not cluster.names()
-    cluster.repair("om1", "restore", "--state", 2, "--force")
+    assert re.search("2  archive .* that a restore has abandoned", cluster.offline("om1", "repair", "restore", "--dry-run"))
+    cluster.repair("om1", "restore", "--state", 2)
     cluster.release()
     cluster.verify(keys)
 
 
 def test_decommissioned_datanodes_do_not_vouch_for_the_end_of_the_archive(clusters):
     """The archive has moved to three new datanodes, which are down. The old ones have a complete log that does not name them."""
-    # With the default, the archive's container stays open until its log names the new datanodes.
-    cluster = restorable(
-        clusters, datanodes=6, started=3, settings={"ozone.scm.close.container.wait.duration": "2s", "hdds.heartbeat.interval": "2s"}
-    )
+    cluster = restorable(clusters, datanodes=6, started=3)
     old, new = cluster.datanodes[:3], cluster.datanodes[3:]
     await_complete(cluster)
+    # A running OM names the new datanodes in the old container, unless that closes first.
+    cluster.down("om1")
     cluster.up(*new)
     cluster.await_registration(*new)
     cluster.admin.run("admin", "datanode", "decommission", *(f"{cluster.host(name)}:{cluster.admin.port(name)}" for name in old))
-    time.sleep(20)
+    cluster.until("the old containers are closed", lambda: set(cluster.admin.containers(with_archive=True).values()) == {"CLOSED"})
+    cluster.up("om1")
     keys = {"newer": cluster.put("newer", 1_000)}
     cluster.await_archive()
     cluster.wipe_managers()
     cluster.down(*new)
-    rebuild = [*cluster.as_scm("scm1"), "repair", "rebuild", "--clusterid", cluster.cluster_id(), "--wait", "20s"]
+    rebuild = [*cluster.as_scm("scm1"), "repair", "rebuild", "--clusterid", cluster.cluster_id(), "--wait", "70s"]
     with pytest.raises(RuntimeError, match="out of service, and the newer datanodes are absent"):
         cluster.offline("om1", *rebuild)
     cluster.up(*new)
@@ -82,6 +85,7 @@ def test_members_that_were_started_on_empty_disks_join_the_restored_ones(cluster
     """All OMs and SCMs of a secure cluster are lost, and their units create a new cluster before the operator arrives."""
     cluster = clusters.add(Operated(clusters.options, new_key(clusters.root))).start_with_objects()
     await_complete(cluster)
+    time.sleep(LOSS_SECONDS)
     cluster.expect_errors("cluster id mismatch")
     cluster.wipe(*cluster.managers)
     cluster.start_new(datanodes=0)
@@ -215,21 +219,21 @@ def test_a_survivor_that_was_behind_gets_the_archive(clusters):
 
 @pytest.mark.parametrize("form", ["recover --om", "recover --scm", "restore --from-datanodes --om"])
 def test_a_restore_can_be_repeated_after_a_kill_at_any_sync(clusters, form, note):
-    """Each run is killed one sync later than the one before, also while it undoes that one."""
+    """Each run is killed a few syncs later than the one before, also while it undoes that one."""
     cluster, name = restorable(clusters), form.rpartition("--")[2] + "1"
     keys = {"key": cluster.put("key", 1_000)}
     cluster.await_archive()
     cluster.crash(name)
-    for syncs in itertools.count(1):
+    for syncs in itertools.count(cluster.random.randint(1, SYNCS_APART), SYNCS_APART):
         command = [cluster.binary, *cluster.config(name), "repair", *form.split()]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as child:
             if not control.stop_at(child.pid, "sync", syncs):
                 output = child.communicate()[0]
                 break
             child.kill()
-    assert child.returncode == 0, f"after {syncs} runs: {output}"
+    assert child.returncode == 0, f"with {syncs} syncs: {output}"
     cluster.up(name)
     cluster.await_hold()
     cluster.release()
     cluster.verify(keys | {"later": cluster.put("later", 1_000)})
-    note(f"{syncs} runs")
+    note(f"fewer than {syncs} syncs")

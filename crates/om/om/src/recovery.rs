@@ -97,6 +97,13 @@ pub fn local_state(conf: &Configuration, verifies: bool) -> anyhow::Result<Optio
     Ok(Some(state))
 }
 
+/// Whether a restore of this Ozone Manager's state is known to have abandoned the change at a log index.
+pub fn has_abandoned(member: &Member, index: u64) -> bool {
+    let origin =
+        database::look(&member.database()).and_then(|it| crate::archive::Origin::read(&it));
+    origin.is_ok_and(|it| it.has_abandoned(index))
+}
+
 /// The last log index of a backup.
 ///
 /// # Errors
@@ -294,6 +301,11 @@ pub fn recover(
 ) -> anyhow::Result<()> {
     let settings = &Settings::read(conf)?;
     let (own, directory, mut revocations) = (voter(settings)?, &settings.directory, Vec::new());
+    let member = member_of(settings)?;
+    if !repair.is_dry_run() {
+        member.require_all_stopped()?;
+        database::recover(directory)?;
+    }
     let state = local_state(conf, false)?.with_context(|| {
         format!(
             "{} has no namespace; run this on the member that has survived. Nothing was changed",
@@ -304,7 +316,7 @@ pub fn recover(
         revocations = revoke(directory, revoked)?;
         force_sole_member(settings, own, begin_epoch(directory, &settings.service, Cause::Recover)?)
     };
-    member_of(settings)?.recover(repair, || replay(conf, settings), begin)?;
+    member.recover(repair, || replay(conf, settings), begin)?;
     repair.note(&format!(
         "{} has the log up to entry {}. If it was down or behind when the others were lost, the writes after that are lost.",
         settings.node, state.index
@@ -347,7 +359,6 @@ pub(crate) fn linked(backup: &Backup) -> anyhow::Result<tempfile::TempDir> {
 
 fn replay(conf: &Configuration, settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
-    database::recover(&settings.directory)?;
     takeover::prepare_replay(settings, group)?;
     let version = init::read_version(settings)?.context("om/current/VERSION is missing")?;
     let Storage { machine, buffer, installer, .. } =

@@ -2,18 +2,22 @@
 //!
 //! ```text
 //!  before-TIME     the suffix under which the repair keeps what it replaces
-//!  +PATH           existed before the repair
-//!  -PATH           did not
+//!  INODE PATH      existed before the repair
+//!  - PATH          did not
 //! ```
 //! Earlier releases wrote only the first line.
 
 use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 
 use super::Repair;
 use crate::durable;
+
+const ABSENT: &str = "-";
 
 pub(super) struct Journal {
     path: PathBuf,
@@ -23,6 +27,10 @@ pub(super) struct Journal {
 
 fn path(directory: &Path, service: &str) -> PathBuf {
     directory.join(format!("{service}-repair-unfinished"))
+}
+
+fn inode(path: &Path) -> io::Result<String> {
+    Ok(if path.try_exists()? { path.metadata()?.ino().to_string() } else { ABSENT.to_owned() })
 }
 
 /// Whether the daemon `service` may start in this directory.
@@ -52,8 +60,7 @@ impl Journal {
         }
         let mut lines = vec![repair.suffix.clone()];
         for path in paths {
-            let sign = if path.try_exists()? { '+' } else { '-' };
-            lines.push(format!("{sign}{}", std::path::absolute(path)?.display()));
+            lines.push(format!("{} {}", inode(path)?, std::path::absolute(path)?.display()));
         }
         let path = path(directory, service);
         durable::replace(&path, lines.join("\n").as_bytes())?;
@@ -78,17 +85,19 @@ impl Journal {
     }
 
     /// Puts the former files back, and keeps the unfinished ones. This too can be interrupted and repeated.
+    /// If an operator has deleted one of them, the journal stays, and the state can only be replaced.
     pub fn undo(self) -> anyhow::Result<()> {
         let text = fs::read_to_string(&self.path)?;
         let Some((suffix, entries)) = text.split_once('\n') else { return Ok(()) };
+        let mut is_whole = true;
         for entry in entries.lines().rev() {
-            let Some((sign @ ("+" | "-"), path)) = entry.split_at_checked(1) else {
+            let Some((former, path)) = entry.split_once(' ') else {
                 bail!("{} is corrupt", self.path.display());
             };
             let path = Path::new(path);
             let kept = path.with_added_extension(suffix);
             let was_moved = kept.try_exists()?;
-            if (was_moved || sign == "-") && path.try_exists()? {
+            if (was_moved || former == ABSENT) && path.try_exists()? {
                 let mut number = 1;
                 let unfinished = |number| kept.with_added_extension(format!("unfinished{number}"));
                 while unfinished(number).try_exists()? {
@@ -99,8 +108,9 @@ impl Journal {
             if was_moved {
                 durable::rename(&kept, path)?;
             }
+            is_whole &= was_moved || inode(path)? == former;
         }
-        self.finish()
+        if is_whole { self.finish() } else { Ok(()) }
     }
 
     /// Lets the daemon start.

@@ -330,6 +330,16 @@ mod tests {
     }
 
     #[test]
+    fn an_unfinished_database_is_not_taken_for_a_former_one_that_was_deleted() {
+        let (home, mut ignore) = (tempfile::tempdir().unwrap(), |_: &str| ());
+        let (member, repair) = (member(home.path()), &mut Repair::new(false, &mut ignore));
+        member.recover(repair, || bail!("the disk is full"), || Ok(())).unwrap_err();
+        fs::remove_dir_all(repair.kept_path(&member.database())).unwrap();
+        member.undo_interrupted(repair).unwrap();
+        check(home.path(), "om").unwrap_err();
+    }
+
+    #[test]
     fn what_a_repair_of_an_earlier_release_has_left_can_only_be_replaced() {
         let (home, mut ignore) = (tempfile::tempdir().unwrap(), |_: &str| ());
         let (member, repair) = (member(home.path()), &mut Repair::new(false, &mut ignore));

@@ -70,7 +70,7 @@ pub async fn restore(
         repair.note("The Ozone Manager's files are kept. If it does not start, repeat this command with --om");
         return Ok(Outcome::Kept);
     }
-    states.confirm_loss_of_peers(request)?;
+    states.confirm(request)?;
 
     if let (Some(_), Source::Archive(epoch)) = (request.state, &states.rows[row].source) {
         query.epoch = *epoch;
@@ -168,7 +168,8 @@ fn list<'a>(
     survey: &anyhow::Result<Survey>,
     named: Option<Vec<(PathBuf, Backup)>>,
 ) -> States<'a> {
-    let mut stored = survey.as_ref().map_or_else(|error| vec![unreadable(error)], archived);
+    let mut stored =
+        survey.as_ref().map_or_else(|error| vec![unreadable(error)], |it| archived(om, it));
     let survey = survey.as_ref().ok();
     stored.extend(named.unwrap_or_else(|| known_backups(om, survey)).iter().map(State::of_backup));
     let mut states = States::new(om, stored);
@@ -202,7 +203,7 @@ fn unreadable(error: &anyhow::Error) -> State {
 }
 
 /// Only the history that the query selects has a rank.
-fn archived(survey: &Survey) -> Vec<State> {
+fn archived(om: &Service, survey: &Survey) -> Vec<State> {
     let row = |epoch, time_ms, index| State {
         until_ms: Some(time_ms),
         ..State::new(
@@ -218,7 +219,9 @@ fn archived(survey: &Survey) -> Vec<State> {
             state.description +=
                 &format!("; --at from {} to {}", utc(*span.start()), utc(*span.end()));
         }
-        if survey.histories.iter().any(|it| it.writer.epoch > history.writer.epoch) {
+        if om.usable().is_some() && om::recovery::has_abandoned(&om.member, history.end.index) {
+            state.description += "; it has changes that a restore has abandoned";
+        } else if survey.histories.iter().any(|it| it.writer.epoch > history.writer.epoch) {
             state.description += "; a restore has followed it";
         }
         rows.push(state);

@@ -69,7 +69,7 @@ pub fn restore(
             }));
         }
     }
-    states.confirm_loss_of_peers(request)?;
+    states.confirm(request)?;
     match &states.rows[row].source {
         Source::Local => {
             return scm::recovery::recover(conf, repair).map(|()| Some(Outcome::Recovered));

@@ -1,5 +1,6 @@
 //! What the members of one service have: this machine's by its files, and the others by their responses.
 
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
@@ -59,7 +60,11 @@ impl Service {
         request: &Request,
         repair: &mut Repair<'_>,
     ) -> anyhow::Result<Self> {
-        (daemon.member)(conf)?.undo_interrupted(repair)?;
+        let member = (daemon.member)(conf)?;
+        if request.form == Form::Restore && !request.dry_run && !request.options.force {
+            require_owner(&member)?;
+        }
+        member.undo_interrupted(repair)?;
         // The undo may have brought back the file that names its Raft group.
         let member = (daemon.member)(conf)?;
         let chooses = request.form == Form::Restore && !request.inspect;
@@ -118,6 +123,18 @@ impl Service {
         }
         Ok(())
     }
+}
+
+/// The daemon could not open the files that root would create.
+fn require_owner(member: &Member) -> anyhow::Result<()> {
+    let owner =
+        member.directory.ancestors().find_map(|it| it.metadata().ok()).map_or(0, |it| it.uid());
+    ensure!(
+        owner == 0 || !rustix::process::geteuid().is_root(),
+        "{} belongs to the user {owner}; run this as the daemon's user, as with `sudo -u ozone`. If that is root, add --force. Nothing was changed",
+        member.directory.display()
+    );
+    Ok(())
 }
 
 pub fn is_same_cluster(one: &str, other: &str) -> bool {

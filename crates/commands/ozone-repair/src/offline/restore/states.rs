@@ -180,8 +180,11 @@ impl<'a> States<'a> {
         repair.note(&format!("Taking state {}, {}", row + 1, self.rows[row].name));
     }
 
-    /// Members that are only stopped look like lost ones, so an operator at a terminal is asked.
-    pub fn confirm_loss_of_peers(&self, request: &Request) -> anyhow::Result<()> {
+    /// Asks an operator at a terminal: stopped members look like lost ones, and a number may be from an earlier list.
+    pub fn confirm(&self, request: &Request) -> anyhow::Result<()> {
+        if request.state.is_some() {
+            return ask(request, "");
+        }
         let peers: Vec<_> = self.service.member.peers.iter().map(|it| &*it.node).collect();
         if peers.is_empty() || request.form != Form::Restore || request.is_specific() {
             return Ok(());
