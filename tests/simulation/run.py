@@ -11,6 +11,7 @@ import traceback
 from collections.abc import Callable, Collection, Iterator
 from typing import TypeVar, cast
 
+from tests.harness.process import Process
 from tests.simulation import known
 from tests.simulation.catalog import Feature
 from tests.simulation.load import Load
@@ -20,6 +21,8 @@ from tests.simulation.plan import Plan
 from tests.simulation.site import Site
 
 F = TypeVar("F", bound=Feature)
+# What a datanode logs once it has reached SCM, how often its log is read for that, and for how long.
+SERVING, SERVING_POLL_SECONDS, SERVING_SECONDS_MAX = b"is serving requests", 0.02, 20
 
 
 class Run:
@@ -31,7 +34,7 @@ class Run:
         # The OM and the SCM that have led when an operator last looked.
         self.leaders: list[str] = []
         self.loads: list[Load] = []
-        site.on_start = self.burst
+        site.on_start = self.meet_start
         # The daemons that do not work, and from when on `status` must name each.
         self.impaired: dict[str, float] = {}
         # What stays on each disk after `Feature.delete_all`, such as locked objects.
@@ -103,6 +106,20 @@ class Run:
     def burst(self) -> None:
         for load in () if self.steps_have_ended.is_set() else self.loads:
             load.burst()
+
+    def meet_start(self, name: str, process: Process) -> None:
+        def burst_when_serving() -> None:
+            end = time.monotonic() + SERVING_SECONDS_MAX
+            with process.log.open("rb") as log:
+                log.seek(process.log_start)
+                while SERVING not in log.read() and time.monotonic() < end:
+                    time.sleep(SERVING_POLL_SECONDS)
+            self.burst()
+
+        if self.loads and name in self.site.datanodes:
+            self.spawn(f"start of {name}", burst_when_serving)
+        else:
+            self.burst()
 
     @contextlib.contextmanager
     def request(self, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[float]:

@@ -47,7 +47,7 @@ class Site(Deployed):
         self.images: dict[str, Disks] = {}
         # The daemons that run another program than the one under test.
         self.programs: dict[str, pathlib.Path] = {}
-        self.on_start: Callable[[], None] = lambda: None
+        self.on_start: Callable[[str, Process], None] = lambda name, process: None
         network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
         clusters.enter_context(network.entered())
         super().__init__(dataclasses.replace(clusters.options, on_hosts=True), network, self.layout.settings | settings)
@@ -93,8 +93,9 @@ class Site(Deployed):
         return self.programs.get(name, self.binary)
 
     def start_daemon(self, name: str) -> Process:
-        self.on_start()
-        return self.spawn(name, *self.config(name), "datanode" if kind(name) == "dn" else kind(name))
+        process = self.spawn(name, *self.config(name), "datanode" if kind(name) == "dn" else kind(name))
+        self.on_start(name, process)
+        return process
 
     def start(self) -> None:
         self.start_new(len(self.datanodes))

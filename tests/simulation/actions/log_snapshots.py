@@ -58,9 +58,10 @@ class LogSnapshots(Feature):
         self.check(choice.choice(self.snapshots), choice)
 
     def check(self, snapshot: Snapshot, choice: random.Random, is_whole: bool = False) -> None:
-        """Otherwise it reads one file, mostly one that is being written."""
+        """Otherwise it reads the files that grow all the time, and one more."""
         logs = list(snapshot.allowed)
-        for log in logs if is_whole else choice.choices(logs, [4 if log in self.logs.lasting.values() else 1 for log in logs]):
+        sample = [choice.choice(logs), *self.logs.lasting.values()]
+        for log in (it for it in logs if is_whole or it in sample):
             found = log.fetch(choice.choice(self.systems.readers), f"{BUCKET}/.snapshot/{snapshot.name}")
             if snapshot not in self.snapshots:
                 return

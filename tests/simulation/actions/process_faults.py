@@ -9,6 +9,7 @@ from tests.lockstep.disk import SYNC_SECONDS
 from tests.simulation.catalog import action
 from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
+from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Inapplicable
 
 # Together they outlast each timer of a leader, while one interval is shorter than most.
@@ -106,13 +107,11 @@ class Power(Fault):
         self.hold(names, duration(choice))
         for machine in machines:
             site.network.set_connected(machine, True)
-        busy = disks if len(disks) > 1 and choice.random() < 0.6 else []
+        busy = disks if self.stall_without(names) == OUTAGE and choice.random() < 0.6 else []
         for disk in busy:
             disk.slow(BOOT_SYNC_SECONDS)
         self.start_again(names, choice)
-        for _ in range(BOOT_SECONDS // 2 if busy else 0):
-            time.sleep(2)
-            self.run.burst()
+        time.sleep(BOOT_SECONDS if busy else 0)
         for disk in busy:
             disk.slow(SYNC_SECONDS)
 
@@ -142,6 +141,10 @@ class Power(Fault):
             raise Inapplicable
         with self.hitting("power cut", names, kind="power"):
             self.cut(names, choice)
+            # Power that has just returned often fails again.
+            for _ in range(choice.choice([0, 1, 2])):
+                time.sleep(choice.uniform(1, 6))
+                self.cut(names, choice)
 
 
 class Outages(Fault):
