@@ -3,6 +3,7 @@
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -78,3 +79,21 @@ def test_a_process_stops_at_its_breakpoint(tmp_path):
         os.kill(child.pid, signal.SIGCONT)
     assert not control.stop_at(child.pid, "send")
     assert child.wait() == 0
+
+
+@pytest.mark.virtual
+def test_a_datagram_wakes_its_receiver_and_no_reader_of_a_unix_socket() -> None:
+    local, peer = socket.socketpair()
+    with local, peer, socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.bind(("127.0.0.1", 0))
+        bystander, receiver = (subprocess.Popen(["cat"], stdin=it, stdout=subprocess.PIPE) for it in (local, udp))
+        time.sleep(1)
+        before = control.wakeups(bystander.pid)
+        with socket.socket(type=socket.SOCK_DGRAM) as sender:
+            sender.sendto(b"x", udp.getsockname())
+        assert receiver.stdout.read(1) == b"x"
+        time.sleep(1)
+        assert control.wakeups(bystander.pid) == before
+        for child in (bystander, receiver):
+            child.kill()
+            child.communicate()

@@ -27,6 +27,8 @@ pub fn create(call: &Call) -> Outcome {
         let machine = world.thread().machine;
         let socket = world.network.create(machine);
         world.open(fd as RawFd, Descriptor::Socket(socket));
+    } else if call.int(0) == AF_INET {
+        world().open(fd as RawFd, Descriptor::Stream(Channel::Udp));
     }
     Ok(fd)
 }
@@ -42,8 +44,8 @@ pub fn serve(call: &Call) -> Outcome {
             let fd = when_ready(call, Channel::Kernel, POLLIN, || call.forward())?;
             classify(call, fd as RawFd).map(|_| fd)
         }
-        (_, SYS_connect | SYS_shutdown | SYS_sendmmsg) => {
-            call.forward().inspect(|_| world().scheduler.wake_all(Channel::Kernel))
+        (Descriptor::Stream(channel), SYS_connect | SYS_shutdown | SYS_sendmmsg) => {
+            call.forward().inspect(|_| world().scheduler.wake_all(channel))
         }
         _ => call.forward(),
     }

@@ -24,8 +24,10 @@ pub enum Channel {
     EventFd(u64),
     /// By inode number.
     Pipe(u64),
-    /// Any rare event in the kernel: a process has ended, or a Unix or UDP socket was used.
+    /// Any rare event in the kernel: a process has ended, or a Unix socket was used.
     Kernel,
+    /// Any UDP socket was used. That is not rare, and every tokio runtime waits for a Unix socket.
+    Udp,
     /// The faults of a disk have changed.
     Disk(Device),
     /// A process has reached its breakpoint, or has ended.
