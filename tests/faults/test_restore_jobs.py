@@ -95,7 +95,7 @@ def test_fsck_reclaims_nothing_that_a_later_restore_has_brought_back(clusters: C
     time.sleep(90)
     # Only the deletion uses this port, and asks for the cluster id first.
     relay = clusters.enter_context(ReplyDropper(read_site(cluster.conf)[BLOCK_ADDRESS], b"hrpc"))
-    process = started(clusters, cluster, f"-D{BLOCK_ADDRESS}={relay.address}", "admin", "fsck", "--reclaim")
+    process = started(clusters, cluster, f"-D{BLOCK_ADDRESS}={relay.address}", "-Dhdds.scmclient.rpc.timeout=20s", "admin", "fsck", "--reclaim")
     cluster.until("fsck is about to delete", lambda: relay.has_dropped)
     process.send_signal(signal.SIGSTOP)
     cluster.repair("om1", "restore", newer)
