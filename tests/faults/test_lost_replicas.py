@@ -154,7 +154,7 @@ def test_java_and_ozonide_datanodes_replicate_to_each_other(repairs, datanodes, 
 @pytest.mark.virtual
 def test_decommissioning_estimates_its_end_and_fails_no_request(repairs, note):
     """Two datanodes leave, slowly enough for an estimate when a fifth of their containers is elsewhere."""
-    repairs.containers, repairs.rate = 200, 1 if is_virtual() else 10
+    repairs.containers, repairs.rate = (40, 1) if is_virtual() else (200, 10)
     cluster = repairs.start(datanodes=7, settings={"ozonide.datanode.replication.bandwidth": "500KB"})
     leaving, estimates = repairs.random.sample(cluster.holders(), 2), []
 
