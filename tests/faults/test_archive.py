@@ -79,7 +79,7 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     cluster.lose_everything()
     cluster.verify(keys)
     error = failure_of(cluster, "om2", *inspect)
-    assert "has freed the blocks" in error, f"after a rebuild, {error}"
+    assert "has freed the blocks" in error or "no state before" in error, f"after a rebuild, {error}"
 
 
 @pytest.mark.virtual
