@@ -108,7 +108,8 @@ class Files(Feature):
 
         def rename() -> None:
             bucket, choice = self.bucket(), random.Random(time.monotonic())
-            time.sleep(choice.uniform(0, 0.01))
+            # Before the burst: without acknowledgements, only the first request on a connection arrives.
+            time.sleep(choice.uniform(0, 0.002))
             found = bucket.guess()
             if moves := [(path, to) for path in PATHS if path in found for to in PATHS if is_free(found, to) and dirname(to) != path]:
                 path, to = choice.choice(moves)

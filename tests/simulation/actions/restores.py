@@ -26,8 +26,8 @@ from tests.simulation.site import kind
 WINDOW, OPEN_KEY_AGE = "ozonide.om.archive.window", "ozone.om.open.key.expire.threshold"
 # By how much a follower on a healthy network can be behind.
 FOLLOWER_LAG_SECONDS = 0.1
-# Clients give up a connection after 5 s without an acknowledgement.
-LOST_REPLIES_SECONDS = 7
+# Clients give up a connection after 20 s without an acknowledgement. Until then, the kernel of a killed daemon retransmits its replies.
+LOST_REPLIES_SECONDS = 23
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
