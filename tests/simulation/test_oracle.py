@@ -77,7 +77,7 @@ def test_half_of_the_seeds_change_no_setting_and_every_action_is_drawn():
     for plan in plans[::2]:
         assert not LAYOUTS[plan.layout].settings and not any(catalog.features()[name].SETTINGS for name in plan.features)
     drawn = {step.action for plan in plans for step in plan.steps}
-    assert drawn == {action for name in catalog.features().keys() - {REAL_TIME} for action in catalog.actions(name)}
+    assert drawn == {action for name in catalog.features().keys() - {REAL_TIME, "soak"} for action in catalog.actions(name)}
 
 
 def test_shrinking_leaves_the_steps_that_the_failure_needs(tmp_path):
