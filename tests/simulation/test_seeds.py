@@ -11,7 +11,7 @@ from tests.lockstep import launch
 HERE = pathlib.Path(__file__).parent
 # Naming the features keeps a new one from changing these plans.
 FIXED = {
-    "objects": "--seed 2 --layout three-ha --only objects,versions,traffic,truth,hangs --twice",
+    "objects": "--seed 2 --layout three-ha --only objects,versions,traffic,truth,power --twice",
     "files": "--seed 4 --layout three --only files,logs,traffic,crashes",
     "block-volumes": "--seed 6 --layout three --only block-volumes,modes,traffic,network",
 }
