@@ -190,7 +190,9 @@ impl Reader {
         candidates.sort_by_cached_key(|it| {
             let is_enabled = catalog.disabled_ms(it.last.log.stream).is_none();
             let is_authentic = !catalog.lacks_key(it.last.label);
-            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled, is_authentic))
+            // The mark of a disabled stream starts where its last block does, but lacks the frames.
+            let is_log = !it.last.log.is_disabled;
+            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled, is_authentic, is_log))
         });
         candidates
     }

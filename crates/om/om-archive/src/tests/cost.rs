@@ -34,7 +34,11 @@ async fn three_members() -> (Service, Vec<Om>) {
 #[tokio::test(start_paused = true)]
 async fn two_changes_a_second_cost_about_one_append_a_second_and_no_new_block() {
     let (service, oms) = three_members().await;
-    for index in 11..=1_210 {
+    // After the first change, a member reads the older members' logs once, for their recovery points.
+    oms.iter().for_each(|om| om.apply(11));
+    sleep(2 * MINUTE).await;
+    assert!(std::mem::take(&mut service.cluster.lock().calls).reads <= 3);
+    for index in 12..=1_211 {
         oms.iter().for_each(|om| om.apply(index));
         sleep(Duration::from_millis(500)).await;
     }
@@ -43,7 +47,7 @@ async fn two_changes_a_second_cost_about_one_append_a_second_and_no_new_block() 
     assert_eq!((calls.allocations, calls.reads), (0, 0));
     assert!(oms.iter().all(|om| om.disk.lock().requests_to_leader <= 640));
     sleep(SETTLED).await;
-    assert!(oms.iter().all(|om| om.archiver.restorable_index() == Some(1_210)));
+    assert!(oms.iter().all(|om| om.archiver.restorable_index() == Some(1_211)));
 }
 
 #[tokio::test(start_paused = true)]
