@@ -16,6 +16,7 @@ mod extended;
 pub mod file;
 pub mod identity;
 pub mod inode;
+pub mod job;
 pub mod key;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 pub mod multipart;

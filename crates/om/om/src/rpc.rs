@@ -14,10 +14,10 @@ use hdds_client::scm::ScmError;
 use hdds_proto::convert;
 use om_core::command::server::{delegation_token, s3_signature};
 use om_core::command::snapshot::inside;
-use om_core::command::{self, Answer, Unlocated};
+use om_core::command::{self, Answer, Unlocated, job};
 use om_core::request_type::{self, Route};
 use om_core::snapshots::View;
-use om_core::{Namespace, OmError, Operation, TableCache, epoch};
+use om_core::{Namespace, OmError, Operation, TableCache};
 use om_proto::extended::{self, Extended};
 use om_proto::recovery::JobStep;
 use om_proto::{
@@ -308,7 +308,7 @@ impl Service {
         let Some(step) = step else { return reply };
         // The tables that stand in during a Raft snapshot's installation have no epoch.
         let Some(tables) = self.tables.current.open() else { return reply };
-        epoch::announce(&Namespace::new(&tables, &self.tables.agreed()), step, reply)
+        job::announce(&Namespace::new(&tables, &self.tables.agreed()), step, reply)
     }
 
     /// Makes the client fail over if a rejection may be due to this member's disk. A failed read can also surface as a denial.

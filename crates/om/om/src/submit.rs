@@ -6,10 +6,10 @@ use bytes::Bytes;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
 use md5::{Digest, Md5};
-use om_core::command;
 use om_core::command::key::new_blocks::NewBlocks;
 use om_core::command::server::delegation_token;
-use om_core::{OmError, Operation, epoch, rights};
+use om_core::command::{self, job};
+use om_core::{OmError, Operation, rights};
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, CallOrigin};
 use om_proto::partial::is_rejection;
@@ -101,7 +101,7 @@ impl Service {
         }
         // This follows the retry cache, because a call that the restored state includes has succeeded.
         if let Some(step) = step
-            && let Err(reply) = self.tables.look(|ns| epoch::admit(ns, step, &operation, &request))
+            && let Err(reply) = self.tables.look(|ns| job::admit(ns, step, &operation, &request))
         {
             return Ok(reply);
         }

@@ -29,6 +29,7 @@ const MACHINE_CLOCK_READERS: [(&str, &[&str]); 5] = [
             "recovery.rs",
             "storage.rs",
             // These make ids, metrics and reports.
+            "archive/survey.rs",
             "http.rs",
             "ids.rs",
             "quota_repair.rs",

@@ -299,7 +299,7 @@ async fn lost_tables_come_back_from_a_whole_log_and_are_not_made_up_from_a_part_
 
     std::fs::remove_dir_all(directory.path().join("om.db")).unwrap();
     let rejection = format!("{:#}", Om::start(&conf).await.err().unwrap());
-    assert!(rejection.contains("om.db") && rejection.contains("from a backup"), "{rejection}");
+    assert!(rejection.contains("om.db") && rejection.contains("repair restore"), "{rejection}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId};
 use hdds_client::{Replicas, RpcTransport, longest_replica};
 use om_core::command::snapshot::{inside, restore};
-use om_core::command::{self, Answer};
+use om_core::command::{self, Answer, job};
 use om_core::quota::{Amount, directories};
 use om_core::snapshots::{diff, open_files};
-use om_core::{Failure, Namespace, Operation, TableCache, epoch, references};
+use om_core::{Failure, Namespace, Operation, TableCache, references};
 use om_proto::abort::Abort;
 use om_proto::extended::{self, Extended};
 use om_proto::fsck::{Inconsistency, Referrer, ScanResponse, ScanState, Scope, ServiceInfo};
@@ -53,8 +53,7 @@ impl RpcTransport for Connection {
                     }
                     let mut reply = self.submit(id, step, request).await;
                     if let Some(step) = step {
-                        reply =
-                            self.cluster.look(|ns| reply.map(|it| epoch::announce(ns, step, it)));
+                        reply = self.cluster.look(|ns| reply.map(|it| job::announce(ns, step, it)));
                     }
                     self.cluster.transit().await;
                     reply
@@ -84,7 +83,7 @@ impl Connection {
         }
         if let Some(step) = step
             && let operation = Operation::of_request(&request)
-            && let Err(reply) = self.cluster.look(|ns| epoch::admit(ns, step, &operation, &request))
+            && let Err(reply) = self.cluster.look(|ns| job::admit(ns, step, &operation, &request))
         {
             return Ok(reply);
         }
