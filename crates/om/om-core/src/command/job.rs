@@ -42,8 +42,9 @@ pub fn announce(ns: &Namespace<'_>, step: JobStep, response: Bytes) -> Bytes {
 mod tests {
     use std::sync::Arc;
 
-    use om_proto::Type;
     use om_proto::abort::{Abort, OpenKeyId};
+    use om_proto::snapshot::Restore;
+    use om_proto::{KeyInfo, Type};
     use ozone_db::MemoryStore;
 
     use super::*;
