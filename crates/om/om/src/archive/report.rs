@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use om_archive::{History, Keys, Status};
+use om_archive::{History, Keys, Member, Status};
 use ozone_http::diagnosis::{ArchiveState, NoArchive};
 use ozone_metrics::Records;
 
@@ -83,6 +83,10 @@ impl Archive {
                 Offer::Only((now_ms / 1_000).saturating_sub(status.lag.as_secs()))
             }
             Some(history) => Offer::Only(history.end.time_ms / 1_000),
+            // Such a member does not list the archive.
+            None if !self.member.role().is_ready => {
+                Offer::Unknown("this Ozone Manager is not ready".to_owned())
+            }
             None => Offer::Nothing("no complete checkpoint was found yet"),
         }
     }
