@@ -182,6 +182,22 @@ def test_revocations_outlast_a_restore_to_an_earlier_time(clusters):
     assert admitted() == {"alice", "bob", "carol"}
 
 
+def test_an_acl_that_was_removed_after_an_overwrite_stays_removed(clusters):
+    """The overwrite has inherited it."""
+    cluster = restorable(clusters, settings=RETENTION)
+    await_complete(cluster)
+    keys, acl = {"key": cluster.put("key", 1_000)}, ("-a", "user:eve:r", f"{BUCKET}/key")
+    cluster.admin.run("sh", "key", "addacl", *acl)
+    earlier = moment()
+    time.sleep(LOSS_SECONDS)
+    cluster.put("key", 2_000)
+    cluster.admin.run("sh", "key", "removeacl", *acl)
+    cluster.await_archive()
+    cluster.repair("om1", "restore", "--at", earlier)
+    assert "eve" not in cluster.admin.run("sh", "key", "getacl", f"{BUCKET}/key")
+    cluster.verify(keys)
+
+
 def test_revocations_outlast_a_backup_from_before_the_archive(clusters):
     """The archive has no log of the revocation, only a later checkpoint."""
     cluster = restorable(clusters, settings=NO_ARCHIVE)

@@ -24,8 +24,8 @@ use crate::{Agreed, Failure, Namespace, TableCache, tables};
 /// The later values of the rows that may have lost a credential or a permission.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// By epoch, table and row of the restored state. `None` is a deletion.
-    later: BTreeMap<(u64, usize, Bytes), Option<Bytes>>,
+    /// By epoch, table and row of the restored state, and by whether its key was overwritten. `None` is a deletion.
+    later: BTreeMap<(u64, usize, Bytes, bool), Option<Bytes>>,
     /// The restored rows of renamed objects, by table and object id.
     renamed: BTreeMap<(usize, u64), Bytes>,
 }
@@ -53,7 +53,7 @@ impl Revocations {
         let (mut written, mut removed) = (Vec::new(), BTreeMap::new());
         for (slot, row, value) in rows {
             if identities::covers(slot, &row) || slot == tables::PREFIX.slot {
-                self.later.insert((epoch, slot, row), value);
+                self.later.insert((epoch, slot, row, false), value);
             } else if let Some(value) = value {
                 written.extend(objects::covers(slot).then_some((slot, row, value)));
             } else if objects::can_be_renamed(slot)
@@ -72,9 +72,11 @@ impl Revocations {
             // Most writes restrict nothing, and must take no memory.
             match objects::compare(slot, &row, old, value.clone(), epoch)? {
                 objects::Comparison::Unrelated => {}
-                objects::Comparison::Unrestricted => drop(self.later.remove(&(epoch, slot, row))),
-                objects::Comparison::Restricted { .. } => {
-                    drop(self.later.insert((epoch, slot, row), Some(value)))
+                objects::Comparison::Unrestricted { is_overwritten } => {
+                    self.later.remove(&(epoch, slot, row, is_overwritten));
+                }
+                objects::Comparison::Restricted { is_overwritten, .. } => {
+                    self.later.insert((epoch, slot, row, is_overwritten), Some(value));
                 }
             }
         }
@@ -126,7 +128,7 @@ impl Revocations {
         let agreed = Agreed { volumes_per_user_max: usize::MAX, ..Agreed::default() };
         let (mut ns, mut lines) = (Namespace::new(restored, &agreed), BTreeSet::new());
         ns.journal = Some(Journal::default());
-        for ((epoch, slot, row), later) in &self.later {
+        for ((epoch, slot, row, _), later) in &self.later {
             lines.extend(match identities::covers(*slot, row) {
                 true => identities::restrict(&mut ns, *slot, row, later.clone())?,
                 false => objects::restrict(&mut ns, *slot, row, later.clone(), *epoch)?,

@@ -39,8 +39,11 @@ pub(super) fn id(slot: usize, row: &[u8], value: Bytes) -> Result<u64, DbError> 
 pub(super) enum Comparison {
     /// It is of another object, or its epoch has only inherited it.
     Unrelated,
-    Unrestricted,
+    Unrestricted {
+        is_overwritten: bool,
+    },
     Restricted {
+        is_overwritten: bool,
         name: String,
         value: Bytes,
     },
@@ -52,6 +55,9 @@ trait Object: Message + Default + Clone + PartialEq {
     fn became(&self, later: &Self, since: u64) -> bool;
     /// A new owner has replaced the old one, whose rights were revoked by that.
     fn restrict(&mut self, later: Self);
+    fn is_overwritten_by(&self, _later: &Self) -> bool {
+        false
+    }
 }
 
 impl Object for VolumeInfo {
@@ -126,23 +132,27 @@ impl Object for KeyInfo {
         )
     }
 
-    /// An overwrite may keep the object id, but its permissions are those of other data. An append keeps the first block, and a
-    /// conversion the size.
     fn became(&self, later: &Self, since: u64) -> bool {
+        self.object_id == later.object_id && later.update_id() >= since
+    }
+
+    /// An overwrite inherits the ACL, but its other permissions are those of other data.
+    fn restrict(&mut self, later: Self) {
+        restrict_acls(&mut self.acls, &later.acls);
+        if !self.is_overwritten_by(&later) {
+            restrict_properties(&mut self.metadata, &later.metadata);
+            self.owner_name = later.owner_name;
+        }
+    }
+
+    /// An append keeps the first block, and a conversion the size.
+    fn is_overwritten_by(&self, later: &Self) -> bool {
         let [first, later_first] =
             [self, later].map(|it| key::latest_blocks(it).first().map(key::block_of));
         let replication = |it: &Self| (it.factor, it.ec_replication_config.clone());
         let is_converted =
             self.data_size == later.data_size && replication(self) != replication(later);
-        self.object_id == later.object_id
-            && later.update_id() >= since
-            && (first == later_first || is_converted)
-    }
-
-    fn restrict(&mut self, later: Self) {
-        restrict_acls(&mut self.acls, &later.acls);
-        restrict_properties(&mut self.metadata, &later.metadata);
-        self.owner_name = later.owner_name;
+        first != later_first && !is_converted
     }
 }
 
@@ -161,13 +171,15 @@ pub(super) fn compare(
         if !old.became(&later, epoch) {
             return Ok(Comparison::Unrelated);
         }
-        let mut new = old.clone();
+        let (mut new, is_overwritten) = (old.clone(), old.is_overwritten_by(&later));
         new.restrict(later);
         Ok(match new == old {
-            true => Comparison::Unrestricted,
-            false => {
-                Comparison::Restricted { name: old.title(), value: new.encode_to_vec().into() }
-            }
+            true => Comparison::Unrestricted { is_overwritten },
+            false => Comparison::Restricted {
+                is_overwritten,
+                name: old.title(),
+                value: new.encode_to_vec().into(),
+            },
         })
     }
     let rows = (row, old, later, epoch);
@@ -196,7 +208,7 @@ pub(super) fn restrict(
             String::from_utf8_lossy(row)
         )));
     };
-    let Comparison::Restricted { name, value } = compare(slot, row, old.clone(), later, epoch)?
+    let Comparison::Restricted { name, value, .. } = compare(slot, row, old.clone(), later, epoch)?
     else {
         return Ok(None);
     };
@@ -270,6 +282,7 @@ fn restrict_properties(metadata: &mut Vec<KeyValue>, later: &[KeyValue]) {
             }
             (PUBLIC_ACCESS_BLOCK, Some(then), Some(now)) if blocks_no_more(then, now) => continue,
             (PERMISSION, Some(then), Some(now)) => Some(restricted_permission(then, now)),
+            (PERMISSION, None, Some(now)) => first_permission(now),
             _ => now.map(str::to_owned),
         };
         if new.as_deref() != then {
@@ -288,10 +301,13 @@ fn blocks_no_more(old: &str, later: &str) -> bool {
 
 fn restricted_permission(old: &str, later: &str) -> String {
     let (old, later) = (Permission::parse(old), Permission::parse(later));
-    // With other entries or owners, the bits of the two modes have different meanings.
-    let mode = match (old.owner, old.group, old.acl) == (later.owner, later.group, later.acl) {
-        true => (old.mode & later.mode) | ((old.mode | later.mode) & STICKY),
-        false => later.mode,
-    };
+    let mode = (old.mode & later.mode) | ((old.mode | later.mode) & STICKY);
     Permission { mode, ..later }.to_string()
+}
+
+/// The first mode of an object replaces its ACL, so it may admit others than that did. One that denies nothing has revoked nothing.
+fn first_permission(later: &str) -> Option<String> {
+    let later = Permission::parse(later);
+    (later.mode & 0o777 != 0o777)
+        .then(|| Permission { mode: later.mode & !0o077, ..later }.to_string())
 }

@@ -96,6 +96,22 @@ fn a_mode_follows_its_directory_through_a_rename_and_a_deletion() {
 }
 
 #[test]
+fn a_later_mode_sets_no_bit_for_the_group_or_others() {
+    let directory = |permission: Option<&str>| DirectoryInfo {
+        metadata: Vec::from_iter(permission.map(|it| pair(PERMISSION, it))),
+        ..DirectoryInfo::default()
+    };
+    for (old, later, expected) in [
+        (Some("700;alice;;alice"), "777;staff;;alice", Some("700;staff;;alice")),
+        (None, "777;staff;;alice", None),
+        (None, "755;staff;;alice", Some("700;staff;;alice")),
+    ] {
+        let later = [(ROW, Some(directory(Some(later))))];
+        assert_eq!(restored(&DIRECTORY, directory(old), 0, &[&later]), Some(directory(expected)));
+    }
+}
+
+#[test]
 fn only_policies_and_groups_that_restrict_are_carried_over() {
     let user = |policies, groups: &[&str]| UserPolicies {
         policies,
