@@ -16,7 +16,10 @@ const STALE: Duration = Duration::from_secs(30);
 /// What an operator can restore. Times are in seconds since 1970.
 pub(super) enum Offer {
     /// The first and the last time of each span; never empty.
-    Spans(Vec<(u64, u64)>),
+    Spans {
+        spans: Vec<(u64, u64)>,
+        adds_latest: bool,
+    },
     Latest,
     Only(u64),
     Nothing(&'static str),
@@ -30,7 +33,7 @@ fn utc(seconds: u64) -> impl fmt::Display {
 impl fmt::Display for Offer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Spans(spans) => {
+            Self::Spans { spans, adds_latest } => {
                 let (first, last) = (spans[0].0, spans[spans.len() - 1].1);
                 write!(f, "can restore from {} to {}", utc(first), utc(last))?;
                 match spans[..] {
@@ -43,7 +46,8 @@ impl fmt::Display for Offer {
                         ", with {} gaps that `ozone admin recovery status` shows",
                         spans.len() - 1
                     ),
-                }
+                }?;
+                f.write_str(if *adds_latest { ", and the latest state" } else { "" })
             }
             Self::Latest => write!(f, "can restore only the latest state"),
             Self::Only(seconds) => write!(f, "can restore only the state of {}", utc(*seconds)),
@@ -72,13 +76,16 @@ impl Archive {
         spans.retain(|(first, last)| first < last);
         let newest =
             status.points.histories(now_ms).into_iter().find(|it| it.writer.epoch <= status.epoch);
+        let is_current = status.is_restorable && status.lag < STALE;
+        let adds_latest =
+            is_current && spans.iter().all(|(_, last)| last + STALE.as_secs() < now_ms / 1_000);
         match newest {
             _ if status.unchecked >= STALE => {
                 Offer::Unknown(status.error.clone().unwrap_or_default())
             }
-            _ if !spans.is_empty() => Offer::Spans(spans),
+            _ if !spans.is_empty() => Offer::Spans { spans, adds_latest },
             _ if status.is_suspended => Offer::Nothing("the archive is suspended"),
-            _ if status.is_restorable && status.lag < STALE => Offer::Latest,
+            _ if is_current => Offer::Latest,
             _ if status.is_restorable => {
                 Offer::Only((now_ms / 1_000).saturating_sub(status.lag.as_secs()))
             }
@@ -108,7 +115,7 @@ impl Archive {
             ),
             None => offer.to_string(),
         });
-        if let Offer::Spans(spans) = offer {
+        if let Offer::Spans { spans, .. } = offer {
             state.restorable_spans = spans;
         }
         (state.restorable, state.suspended) = (status.is_restorable, status.is_suspended);
@@ -158,7 +165,7 @@ impl Archive {
         let status = self.status().unwrap_or_default();
         let (cannot_restore, oldest_seconds) = match (self.absence(), self.offer(&status)) {
             (Some(absence), _) => (absence.advice.is_some(), None),
-            (None, Offer::Spans(spans)) => (false, Some(spans[0].0)),
+            (None, Offer::Spans { spans, .. }) => (false, Some(spans[0].0)),
             (None, offer) => (matches!(offer, Offer::Nothing(_) | Offer::Unknown(_)), None),
         };
         let age_seconds = oldest_seconds.map_or(0, |it| (self.now_ms() / 1_000).saturating_sub(it));
