@@ -56,6 +56,24 @@ def test_a_backup_does_not_replace_a_newer_archive_unasked(clusters):
     cluster.verify(keys)
 
 
+def test_a_restored_backup_does_not_expire_before_the_om_starts(clusters):
+    """It is within the retention time at the restore, and outside at the start."""
+    cluster = restorable(clusters, settings={"ozonide.recovery.retention": "10m"})
+    await_complete(cluster)
+    keys = {"key": cluster.put("key", 300_000)}
+    backup = cluster.back_up("backup")
+    cluster.delete("key")
+    cluster.close_containers()
+    time.sleep(400)
+    cluster.down("om1")
+    cluster.offline("om1", "repair", "restore", "--from", backup, "--force")
+    time.sleep(480)
+    cluster.up("om1")
+    cluster.await_hold()
+    cluster.release()
+    cluster.verify(keys)
+
+
 def test_decommissioned_datanodes_do_not_vouch_for_the_end_of_the_archive(clusters):
     """The archive has moved to three new datanodes, which are down. The old ones have a complete log that does not name them."""
     cluster = restorable(clusters, datanodes=6, started=3)

@@ -222,7 +222,7 @@ async fn fetch(
 
 /// Keeps the state from expiring before the restored OM starts. An SCM of an earlier release gets a longer retention time
 /// instead, which an OM resets once it is not on hold.
-async fn hold_deletions(scm: &ScmClient, service: &str) -> anyhow::Result<()> {
+pub(super) async fn hold_deletions(scm: &ScmClient, service: &str) -> anyhow::Result<()> {
     let send = async |command| scm.call_extension::<Response>(METHOD, &Request { command }).await;
     let Response { state, kept, .. } =
         send(Some(Command::Hold(RequestHold {}))).await?.unwrap_or_default();

@@ -8,7 +8,7 @@ use hdds_proto::recovery::{METHOD, Request, Response};
 use om_archive::{Fetched, History, Progress};
 use ozone_config::Configuration;
 
-use super::fetch::{ArchiveQuery, Archived, Connection};
+use super::fetch::{ArchiveQuery, Archived, Connection, hold_deletions};
 use crate::ids::now_ms;
 
 /// The states of a service that do not depend on its members.
@@ -68,6 +68,20 @@ impl Survey {
                     .map(PathBuf::from)
                     .collect(),
             })
+        })
+    }
+
+    /// Keeps the blocks of all states until the next release.
+    ///
+    /// # Errors
+    /// SCM failed.
+    pub fn hold<'a>(
+        conf: &'a Configuration,
+        query: &'a ArchiveQuery,
+    ) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            let connection = Connection::open(conf, query).await?;
+            hold_deletions(&connection.scm, &connection.reader.service).await
         })
     }
 }

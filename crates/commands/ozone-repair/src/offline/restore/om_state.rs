@@ -95,6 +95,8 @@ pub async fn restore(
         repair.note(&format!("Warning: {text}"));
         Ok(false)
     };
+    // The latest state needs no deleted block, and the fetch of an earlier time sets its own hold.
+    let mut can_expire = request.state.is_some();
     match &states.rows[row].source {
         Source::Local => {
             let mut revoked = None;
@@ -110,7 +112,8 @@ pub async fn restore(
         Source::Backup(directory) => {
             let backup = &backup::open(directory, OzoneManager)?;
             let mut revoked = None;
-            if is_of_cluster(&backup.cluster_id, repair)? {
+            can_expire = is_of_cluster(&backup.cluster_id, repair)?;
+            if can_expire {
                 admit_older(&states, (row, om::recovery::index_of(backup)?), request, repair)?;
                 revoked = revoked_after(Restored::Backup(backup)).await;
             }
@@ -128,6 +131,14 @@ pub async fn restore(
                 repair,
             )?;
         }
+    }
+    if can_expire
+        && query.holds_deletions
+        && !request.dry_run
+        && scm == Scm::Running
+        && let Err(error) = Survey::hold(conf, &query).await
+    {
+        repair.note(&format!("Warning: failed to hold the deletions: {error:#}. Start the Ozone Manager before this state expires"));
     }
     Ok(if request.inspect { Outcome::Inspects } else { Outcome::Restored })
 }
