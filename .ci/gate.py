@@ -87,7 +87,7 @@ SUITES = [
     suite(
         "simulation",
         "lockstep",
-        *(f"simulation/test_{name}.py" for name in ("oracle", "access", "objects", "status", "coverage")),
+        *(f"simulation/test_{name}.py" for name in ("oracle", "command", "access", "objects", "status", "coverage")),
         "simulation/test_seeds.py::test_a_fixed_seed_is_clean",
     ),
     suite("quick-start", "deploy/test_quick_start.py", cores=0.5),

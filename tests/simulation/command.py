@@ -23,12 +23,14 @@ from tests.harness.prerequisites import TARGET, UNAVAILABLE, Unavailable
 from tests.lockstep import launch
 from tests.simulation import catalog
 from tests.simulation.layouts import LAYOUTS
-from tests.simulation.plan import STEPS, Plan, Scope, generate
+from tests.simulation.plan import REAL_TIME, STEPS, Plan, Scope, generate
 from tests.simulation.shrink import shrink
 from tests.simulation.trial import Trials, Verdict, programs_beside
 
 # An action that has never succeeded in so many attempts tests nothing.
 FUTILE_ATTEMPTS_MAX = 50
+# Where each of `Feature.PROGRAMS` comes from.
+SOURCES = {"previous": "--previous", "client": "simulation-client beside --ozone"}
 
 
 def feature_names(text: str) -> list[str]:
@@ -52,34 +54,62 @@ def program(text: str) -> pathlib.Path:
 
 
 def natural(text: str) -> int:
-    if not 0 <= int(text) < 1 << 63:
-        raise argparse.ArgumentTypeError(f"{text} is negative or too large")
+    if not text.isdecimal() or int(text) >= 1 << 63:
+        raise argparse.ArgumentTypeError(f"{text} is not a whole number from 0 to 2^63 - 1")
     return int(text)
 
 
+def count(text: str) -> int:
+    if not natural(text):
+        raise argparse.ArgumentTypeError(f"{text} is not positive")
+    return int(text)
+
+
+def minutes(text: str) -> float:
+    if not float(text) >= 0:
+        raise argparse.ArgumentTypeError(f"{text} is not a duration")
+    return float(text)
+
+
 def parser() -> argparse.ArgumentParser:
-    made = argparse.ArgumentParser("tests/simulation/search", description=__doc__, allow_abbrev=False)
+    features = f"Features: {', '.join(catalog.features())}."
+    made = argparse.ArgumentParser("tests/simulation/search", description=__doc__, epilog=features, allow_abbrev=False)
     add = made.add_argument
     add("--ozone", type=program, default=str(TARGET / "release/ozone"), metavar="PROGRAM", help="default: the release build")
     add("--previous", type=program, default=os.environ.get("OZONIDE_PREVIOUS") or None, metavar="PROGRAM", help="the last release, for upgrades")
     add("--seed", type=natural, metavar="N", help="the first seed; default: random")
-    add("--runs", type=natural, metavar="N", help="default: 1, or as many as fit into --minutes")
-    add("--minutes", type=float, help="begin no run after this time")
-    add("--jobs", type=natural, default=len(os.sched_getaffinity(0)), metavar="N", help="runs at a time; default: one for each core")
+    add("--runs", type=count, metavar="N", help="default: 1, or as many as fit into --minutes")
+    add("--minutes", type=minutes, help="begin no run after this time")
+    add("--jobs", type=count, default=len(os.sched_getaffinity(0)), metavar="N", help="runs at a time; default: one for each core")
     add("--replay", type=plan_file, metavar="FILE", help="run this plan; further runs try it under other schedules")
     add("--twice", action="store_true", help="repeat each run, and fail unless schedule, traffic and logs are equal")
-    add("--layout", choices=LAYOUTS, action="append")
-    add("--with", type=feature_names, default=[], dest="required", metavar="FEATURES", help="every plan has these")
-    add("--without", type=feature_names, default=[], metavar="FEATURES", help="no plan has these")
-    add("--only", type=feature_names, metavar="FEATURES", help="every plan has these, what they need, and no others")
-    add("--steps", type=natural, default=STEPS, metavar="N")
+    add("--layout", choices=LAYOUTS, action="append", help="default: any")
+    add("--with", type=feature_names, action="extend", default=[], dest="required", metavar="FEATURES", help="every plan has these")
+    add("--without", type=feature_names, action="extend", default=[], metavar="FEATURES", help="no plan has these")
+    add("--only", type=feature_names, action="extend", metavar="FEATURES", help="every plan has these, what they need, and no others")
+    add("--steps", type=natural, default=STEPS, metavar="N", help=f"of each plan; default: {STEPS}")
     add("--strict", action="store_true", help="also fail for the cases of known.py")
     add("--keep-going", action="store_true", help="go on after a failure")
-    add("--shrink-minutes", type=float, metavar="MINUTES", help="for the first failure; default: 5 with --minutes, else 0")
+    add("--shrink-minutes", type=minutes, metavar="MINUTES", help="for the first failure; default: 5 with --minutes, else 0")
     add("--afterwards", default="", metavar="COMMAND", help="a shell command that inspects the cluster after the verdict, into steps.txt")
     add("--keep", action="store_true", help="also keep the logs of clean runs")
     add("--results", type=pathlib.Path, metavar="DIRECTORY", help="default: a new temporary one")
     return made
+
+
+def check_options(given: argparse.Namespace) -> None:
+    """An option that a search ignored would make its result mean something else."""
+    drawing = {"--layout": given.layout, "--with": given.required, "--without": given.without, "--only": given.only, "--steps": given.steps != STEPS}
+    if given.replay and (ignored := [option for option, value in drawing.items() if value]):
+        raise ValueError(f"--replay draws no plan, so it takes no {' or '.join(ignored)}")
+    features, known = given.replay.features if given.replay else catalog.with_needs(given.required + (given.only or [])), catalog.features()
+    if needed := sorted(set(features) & set(given.without)):
+        raise ValueError(f"{', '.join(needed)} cannot be left out: the required features include or need it")
+    for name, other in itertools.product([] if given.replay else features, repeat=2):
+        if known[name].excludes(known[other]):
+            raise ValueError(f"{name} cannot be combined with {other}")
+    if given.twice and REAL_TIME in features:
+        raise ValueError(f"--twice has nothing to compare: a run with {REAL_TIME} does not replay")
 
 
 class Search:
@@ -100,11 +130,16 @@ class Search:
         scope = Scope(self.trials.programs, given.layout or list(LAYOUTS), given.required + (given.only or []), excluded, given.steps)
         plan = dataclasses.replace(given.replay, schedule=seed) if given.replay else generate(seed, scope)
         if missing := {it for name in plan.features for it in catalog.features()[name].PROGRAMS} - self.trials.programs.keys():
-            raise ValueError(f"the plan needs {'--previous' if 'previous' in missing else 'simulation-client beside --ozone'}")
+            raise ValueError(f"the plan needs {' and '.join(SOURCES[it] for it in sorted(missing))}")
         return plan
 
+    def name_missing_features(self) -> None:
+        for program in sorted(SOURCES.keys() - self.trials.programs.keys()):
+            names = [name for name in catalog.features() if any(program in catalog.features()[it].PROGRAMS for it in catalog.with_needs([name]))]
+            print(f"without {SOURCES[program]}, no plan has {', '.join(names)}", flush=True)
+
     def run(self) -> None:
-        with concurrent.futures.ThreadPoolExecutor(jobs := max(1, self.given.jobs)) as pool:
+        with concurrent.futures.ThreadPoolExecutor(jobs := self.given.jobs) as pool:
             try:
                 for worker in [pool.submit(self.work) for _ in range(jobs)]:
                     worker.result()
@@ -138,6 +173,7 @@ class Search:
 
     def replay_command(self, directory: pathlib.Path) -> str:
         options = [f"--{name}={path}" for name, path in self.trials.programs.items() if name != "client"] + ["--strict"] * self.given.strict
+        options += ["--twice"] * self.given.twice
         return shlex.join(["tests/simulation/search", *options, f"--replay={directory / 'plan.json'}"])
 
     def shrink(self, plan: Plan, verdict: Verdict, minutes: float) -> None:
@@ -177,12 +213,15 @@ def main() -> int:
     given = parser().parse_args()
     search = Search(given)
     try:
+        check_options(given)
         launch.library()
+        if not given.replay and given.only is None:
+            search.name_missing_features()
         search.run()
         is_clean = search.summarize()
-        minutes = given.shrink_minutes if given.shrink_minutes is not None else 5 if given.minutes else 0
-        if search.failures and minutes:
-            search.shrink(*search.failures[0], minutes)
+        shrink_minutes = given.shrink_minutes if given.shrink_minutes is not None else 5 if given.minutes else 0
+        if search.failures and shrink_minutes:
+            search.shrink(*search.failures[0], shrink_minutes)
     except Unavailable as reason:
         print(reason, file=sys.stderr)
         return UNAVAILABLE
