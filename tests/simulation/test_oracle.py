@@ -55,6 +55,15 @@ def test_only_an_outage_excuses_a_failure():
     latency.judge("PUT", began, 1, Failed())
 
 
+def test_faults_on_two_machines_excuse_a_failure_only_if_they_hit_one_service():
+    latency = Latency()
+    latency.disturbances += [Disturbance("crash", 3, ["m1"], daemons=["om1"]), Disturbance("hang", 2, ["m2"], daemons=["dn2"])]
+    with pytest.raises(Violation, match="fails"):
+        latency.judge("PUT", time.monotonic(), 1, Failed())
+    latency.disturbances.append(Disturbance("silence", 5, ["m3"], daemons=["scm3", "om3"]))
+    latency.judge("PUT", time.monotonic(), 1, Failed())
+
+
 def test_a_partition_excuses_only_a_timeout():
     latency = Latency()
     latency.disturbances.append(Disturbance("partition", OUTAGE, ["m1"], only_delays=True))

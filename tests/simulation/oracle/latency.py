@@ -1,6 +1,7 @@
 """How long a request may take, and when it may fail: the limits of docs/operate/failures.md, with no allowance for load."""
 
 import contextlib
+import itertools
 import math
 import threading
 import time
@@ -30,7 +31,7 @@ class Disturbance:
     what: str
     # By how many seconds it may delay a request. Requests may fail only during an `OUTAGE`.
     stall: float
-    # Disturbances of different machines can add up to an outage.
+    # Disturbances of one service on different machines can add up to an outage.
     machines: Collection[str] = ()
     # How long its effects may last beyond its end.
     recovery: float = RECOVERY_SECONDS
@@ -47,6 +48,12 @@ class Disturbance:
     @property
     def recovered(self) -> float:
         return self.ended + self.recovery
+
+    def adds_to(self, other: "Disturbance") -> bool:
+        """Whether they can take two members from one service. The digit in a daemon's name is that of its machine."""
+        if not self.machines or not other.machines or set(self.machines) == set(other.machines):
+            return False
+        return not self.daemons or not other.daemons or any(ours[:-1] == theirs[:-1] for ours in self.daemons for theirs in other.daemons)
 
 
 class Latency:
@@ -76,7 +83,7 @@ class Latency:
         met = self.since(began)
         if threading.current_thread() in self._without_spare and any(it.stall for it in met):
             return True
-        return len({frozenset(it.machines) for it in met if it.machines}) > 1
+        return any(one.adds_to(other) for one, other in itertools.combinations(met, 2))
 
     def _may_fail(self, began: float) -> bool:
         has_waited = time.monotonic() - began >= TIMEOUT_SECONDS_MIN
