@@ -8,9 +8,20 @@ use ozone_db::{Batch, DbError};
 use super::Reader;
 use crate::rows;
 
+/// How far the log tells what has followed a state.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// The epochs whose log lacks some of the changes.
+    pub incomplete: BTreeSet<u64>,
+    /// The last log index.
+    pub index: u64,
+    /// Whether the archive was turned off then, so that the service has gone on without it.
+    pub is_disabled: bool,
+}
+
 impl Reader {
-    /// Passes the batches after the log index `after` of `own_epoch` to `visit`, in their order and with their epochs. Returns the epochs whose
-    /// log lacks some of them.
+    /// Passes the batches after the log index `after` of `own_epoch` to `visit`, in their order and with their epochs.
     ///
     /// # Errors
     /// SCM or `visit` failed, or the log is of a newer release.
@@ -21,7 +32,7 @@ impl Reader {
         after: u64,
         tables: &[&'static str],
         visit: &mut (dyn FnMut(u64, Batch) -> Result<(), DbError> + Send),
-    ) -> anyhow::Result<BTreeSet<u64>> {
+    ) -> anyhow::Result<Coverage> {
         let catalog = self.catalog().await?;
         let mut chains = catalog.chains();
         chains
@@ -57,6 +68,8 @@ impl Reader {
                 }
             }
         }
-        Ok(incomplete)
+        let last = catalog.links().max_by_key(|it| it.label.time_ms);
+        let is_disabled = last.is_some_and(|it| it.log.is_disabled);
+        Ok(Coverage { incomplete, index: reached, is_disabled })
     }
 }

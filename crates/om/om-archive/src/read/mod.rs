@@ -15,6 +15,7 @@ use prost::Message;
 
 pub use choice::{StreamSummary, Wanted};
 pub use fetch::{Fetched, Progress, Target};
+pub use later::Coverage;
 
 use crate::blocks::{Blocks, Listing};
 use crate::catalog::{Catalog, Link};

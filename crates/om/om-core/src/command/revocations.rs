@@ -24,10 +24,12 @@ use crate::{Agreed, Failure, Namespace, TableCache, tables};
 /// The later values of the rows that may have lost a credential or a permission.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// By epoch, table and row of the restored state, and by whether its key was overwritten. `None` is a deletion.
-    later: BTreeMap<(u64, usize, Bytes, bool), Option<Bytes>>,
-    /// The restored rows of renamed objects, by table and object id.
-    renamed: BTreeMap<(usize, u64), Bytes>,
+    /// By epoch, table and row of the restored state, and by the creation time of a key that has overwritten it. `None` is a deletion.
+    later: BTreeMap<(u64, usize, Bytes, Option<u64>), Option<Bytes>>,
+    /// The restored tables and rows of the objects that were renamed, or have become or ceased to be noncurrent versions.
+    moved: BTreeMap<objects::Id, (usize, Bytes)>,
+    /// By epoch, table and row, for the last overwrite that has got an ACL of its own.
+    renewed: BTreeMap<(u64, usize, Bytes), objects::RenewedAcl>,
 }
 
 fn slot_of(table: &str) -> Option<usize> {
@@ -50,40 +52,61 @@ impl Revocations {
             Edit::Delete { table, key } => Some((slot_of(table)?, key, None)),
             Edit::DeleteRange { .. } => None,
         });
-        let (mut written, mut removed) = (Vec::new(), BTreeMap::new());
+        let (mut arrived, mut left) = (Vec::new(), BTreeMap::new());
         for (slot, row, value) in rows {
             if identities::covers(slot, &row) || slot == tables::PREFIX.slot {
-                self.later.insert((epoch, slot, row, false), value);
-            } else if let Some(value) = value {
-                written.extend(objects::covers(slot).then_some((slot, row, value)));
-            } else if objects::can_be_renamed(slot)
-                && let Some(old) = get(restored, slot, &row)?
-            {
-                removed.insert((slot, objects::id(slot, &row, old)?), row);
+                self.later.insert((epoch, slot, row, None), value);
+                continue;
+            } else if !objects::covers(slot) {
+                continue;
+            }
+            let old = get(restored, slot, &row)?;
+            let id = |value: &Option<Bytes>| objects::movable_id(slot, &row, value.clone());
+            let (old_id, new_id) = (id(&old)?, id(&value)?);
+            if old_id != new_id {
+                // Another object may take the row in the batch in which the restored one leaves it.
+                left.extend(old_id.map(|id| (id, (slot, row))));
+                arrived.extend(new_id.zip(value));
+            } else if let Some((old, value)) = old.zip(value) {
+                self.compare((epoch, slot, row), old, value)?;
             }
         }
-        for (slot, mut row, value) in written {
-            if objects::can_be_renamed(slot) {
-                let object = (slot, objects::id(slot, &row, value.clone())?);
-                self.renamed.extend(removed.remove_entry(&object));
-                row = self.renamed.get(&object).cloned().unwrap_or(row);
-            }
-            let Some(old) = get(restored, slot, &row)? else { continue };
-            // Most writes restrict nothing, and must take no memory.
-            match objects::compare(slot, &row, old, value.clone(), epoch)? {
-                objects::Comparison::Unrelated => {}
-                objects::Comparison::Unrestricted { is_overwritten } => {
-                    self.later.remove(&(epoch, slot, row, is_overwritten));
-                }
-                objects::Comparison::Restricted { is_overwritten, .. } => {
-                    self.later.insert((epoch, slot, row, is_overwritten), Some(value));
-                }
+        for (id, value) in arrived {
+            self.moved.extend(left.remove_entry(&id));
+            if let Some((slot, row)) = self.moved.get(&id).cloned()
+                && let Some(old) = get(restored, slot, &row)?
+            {
+                self.compare((epoch, slot, row), old, value)?;
             }
         }
         Ok(())
     }
 
-    /// Notes a later state of the restored epoch, for want of the batches that have led to it.
+    /// Notes a later value of the object that the restored state has as `old`.
+    fn compare(
+        &mut self,
+        place: (u64, usize, Bytes),
+        old: Bytes,
+        mut later: Bytes,
+    ) -> Result<(), DbError> {
+        let (epoch, slot, row) = place.clone();
+        let mut renewed = self.renewed.remove(&place);
+        later = objects::with_uninherited_acl(slot, &row, (old.clone(), later), &mut renewed)?;
+        self.renewed.extend(renewed.map(|it| (place, it)));
+        // Most writes restrict nothing, and must not keep their value in memory.
+        match objects::compare(slot, &row, old, later.clone(), epoch)? {
+            objects::Comparison::Unrelated => {}
+            objects::Comparison::Unrestricted { overwrite } => {
+                self.later.remove(&(epoch, slot, row, overwrite));
+            }
+            objects::Comparison::Restricted { overwrite, .. } => {
+                self.later.insert((epoch, slot, row, overwrite), Some(later));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes a later state, for want of the batches that have led to it.
     ///
     /// # Errors
     /// A store failed, or a row is corrupt.

@@ -1,4 +1,4 @@
-//! Finds in the archive what was revoked after a state, and keeps that in force when the state is restored.
+//! Finds in the archive and in this member's database what was revoked after a state, and keeps that in force when the state is restored.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,10 +10,12 @@ use om_core::{Applied, TableCache, epoch, tables};
 use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair};
 use ozone_db::Durability;
+use ozone_db_rocks::RocksStore;
 
+use super::Origin;
 use super::fetch::{ArchiveQuery, Archived, Connection};
 use crate::database;
-use crate::recovery::linked;
+use crate::recovery::{linked, member};
 use crate::settings::Settings;
 
 /// A state that is about to be restored.
@@ -118,8 +120,8 @@ async fn search(
     let (own, index) =
         (epoch::read(&store, "")?.number, Applied::in_store(&store)?.map_or(0, |at| at.index));
     let observe = &mut |epoch, batch| found.observe(&store, epoch, batch);
-    let mut incomplete = connection.reader.later_changes(own, index, &tables::ALL, observe).await?;
-    if incomplete.remove(&own) {
+    let mut log = connection.reader.later_changes(own, index, &tables::ALL, observe).await?;
+    if log.incomplete.remove(&own) {
         let last = ArchiveQuery {
             at_ms: None,
             epoch: Some(own),
@@ -139,6 +141,24 @@ async fn search(
         }
         last.remove()?;
     }
-    ensure!(incomplete.is_empty(), "the archive no longer has all changes of a later history");
+    // The archive was failing or turned off when the member made its last changes.
+    let local = successor(conf, index, log.index);
+    if let Some((local, epoch)) = &local {
+        found.observe_state(&store, *epoch, local)?;
+    }
+    ensure!(log.incomplete.is_empty(), "the archive no longer has all changes of a later history");
+    ensure!(
+        !log.is_disabled || local.is_some_and(|(_, epoch)| epoch == own),
+        "the archive was turned off"
+    );
     Ok(())
+}
+
+/// This member's database and its epoch, if it follows from the state at the log index `restored`, and has changes after `archived`.
+fn successor(conf: &Configuration, restored: u64, archived: u64) -> Option<(RocksStore, u64)> {
+    let member = member(conf).ok().filter(|it| it.rejection().is_none())?;
+    let store = database::look_in(&member.directory).ok()??;
+    let (epoch, last) = (epoch::read(&store, "").ok()?.number, Applied::in_store(&store).ok()??);
+    let follows = !Origin::read(&store).ok()?.has_abandoned(restored);
+    (follows && last.index > archived.max(epoch)).then_some((store, epoch))
 }

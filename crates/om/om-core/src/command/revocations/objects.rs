@@ -12,38 +12,96 @@ use s3_authz::{BUCKET_ACL, OBJECT_ACL, OWNERSHIP_CONTROLS, POLICY, PUBLIC_ACCESS
 use super::policies;
 use crate::command::volume::{put_user, with_volume, without_volume};
 use crate::rows::attributes;
+use crate::rules::rights::Right;
 use crate::tables::{
     BUCKET, DIRECTORY, FILE, KEY, OPEN_FILE, OPEN_KEY, PREFIX, Table, VERSION, VOLUME,
 };
 use crate::{At, Failure, Namespace, acl, key};
 
-pub(super) fn can_be_renamed(slot: usize) -> bool {
-    [KEY.slot, FILE.slot, DIRECTORY.slot].contains(&slot)
-}
+/// The bit of the right NONE, which voids its entry.
+const NONE: u32 = 1 << Right::None as u8;
+const ALL: u32 = 1 << Right::All as u8;
 
 /// The commit of an open key would bring its permissions back.
 pub(super) fn covers(slot: usize) -> bool {
-    can_be_renamed(slot)
-        || [VOLUME.slot, BUCKET.slot, VERSION.slot, OPEN_KEY.slot, OPEN_FILE.slot].contains(&slot)
+    has_keys(slot)
+        || [DIRECTORY.slot, VOLUME.slot, BUCKET.slot, OPEN_KEY.slot, OPEN_FILE.slot].contains(&slot)
 }
 
-/// The object id of a key or directory.
-pub(super) fn id(slot: usize, row: &[u8], value: Bytes) -> Result<u64, DbError> {
-    Ok(match slot == DIRECTORY.slot {
-        true => DIRECTORY.decode(row, value)?.object_id,
-        false => KEY.decode(row, value)?.object_id(),
+fn has_keys(slot: usize) -> bool {
+    [KEY.slot, FILE.slot, VERSION.slot].contains(&slot)
+}
+
+/// The object id of something that can move to another row.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Id {
+    Key(u64),
+    Directory(u64),
+}
+
+pub(super) fn movable_id(
+    slot: usize,
+    row: &[u8],
+    value: Option<Bytes>,
+) -> Result<Option<Id>, DbError> {
+    Ok(match value {
+        Some(it) if slot == DIRECTORY.slot => {
+            Some(Id::Directory(DIRECTORY.decode(row, it)?.object_id))
+        }
+        Some(it) if has_keys(slot) => Some(Id::Key(KEY.decode(row, it)?.object_id())),
+        _ => None,
     })
 }
 
-/// What a later value says about the permissions of a row.
+/// An overwrite that has not inherited the ACL. What it has never granted, it has not revoked.
+#[derive(Debug)]
+pub(super) struct RenewedAcl {
+    creation_time: u64,
+    /// The restored entries that it lacked, each with the rights that it gave the grantee instead.
+    uninherited: Vec<(OzoneAclInfo, u32)>,
+}
+
+/// Adds the entries to a later value that only an overwrite has taken from it. `renewed` is what the last call has left for the row.
+pub(super) fn with_uninherited_acl(
+    slot: usize,
+    row: &[u8],
+    (old, value): (Bytes, Bytes),
+    renewed: &mut Option<RenewedAcl>,
+) -> Result<Bytes, DbError> {
+    if !has_keys(slot) {
+        return Ok(value);
+    }
+    let (old, mut later) = (KEY.decode(row, old)?, KEY.decode(row, value.clone())?);
+    let creation_time = later.creation_time;
+    // The overwrites that keep the ACL also keep the creation time.
+    if creation_time == old.creation_time {
+        return Ok(value);
+    }
+    renewed.take_if(|it| it.creation_time != creation_time);
+    let renewed = renewed.get_or_insert_with(|| {
+        let given = old.acls.into_iter().map(|entry| (rights_of(&later.acls, &entry), entry));
+        let lacking = given.filter(|(now, entry)| remaining(entry, *now) != bits(entry));
+        RenewedAcl { creation_time, uninherited: lacking.map(|(now, it)| (it, now)).collect() }
+    });
+    let is_unrevoked = |(entry, given): &&(OzoneAclInfo, u32)| {
+        let now = rights_of(&later.acls, entry);
+        now & ALL != 0 || now & given == *given
+    };
+    let entries: Vec<_> =
+        renewed.uninherited.iter().filter(is_unrevoked).map(|(it, _)| it.clone()).collect();
+    later.acls.extend(entries);
+    Ok(later.encode_to_vec().into())
+}
+
+/// What a later value says about the permissions of a row. `overwrite` is its creation time, if it has other data.
 pub(super) enum Comparison {
     /// It is of another object, or its epoch has only inherited it.
     Unrelated,
     Unrestricted {
-        is_overwritten: bool,
+        overwrite: Option<u64>,
     },
     Restricted {
-        is_overwritten: bool,
+        overwrite: Option<u64>,
         name: String,
         value: Bytes,
     },
@@ -55,8 +113,9 @@ trait Object: Message + Default + Clone + PartialEq {
     fn became(&self, later: &Self, since: u64) -> bool;
     /// A new owner has replaced the old one, whose rights were revoked by that.
     fn restrict(&mut self, later: Self);
-    fn is_overwritten_by(&self, _later: &Self) -> bool {
-        false
+    /// The creation time of `later`, if that has other data.
+    fn overwrite(&self, _later: &Self) -> Option<u64> {
+        None
     }
 }
 
@@ -136,23 +195,24 @@ impl Object for KeyInfo {
         self.object_id == later.object_id && later.update_id() >= since
     }
 
-    /// An overwrite inherits the ACL, but its other permissions are those of other data.
+    /// An overwrite may inherit the ACL, but its other permissions are those of other data.
     fn restrict(&mut self, later: Self) {
         restrict_acls(&mut self.acls, &later.acls);
-        if !self.is_overwritten_by(&later) {
+        if self.overwrite(&later).is_none() {
             restrict_properties(&mut self.metadata, &later.metadata);
             self.owner_name = later.owner_name;
         }
     }
 
     /// An append keeps the first block, and a conversion the size.
-    fn is_overwritten_by(&self, later: &Self) -> bool {
+    fn overwrite(&self, later: &Self) -> Option<u64> {
         let [first, later_first] =
             [self, later].map(|it| key::latest_blocks(it).first().map(key::block_of));
         let replication = |it: &Self| (it.factor, it.ec_replication_config.clone());
         let is_converted =
             self.data_size == later.data_size && replication(self) != replication(later);
-        first != later_first && !is_converted
+        (first != later_first && !is_converted || self.creation_time != later.creation_time)
+            .then_some(later.creation_time)
     }
 }
 
@@ -171,12 +231,12 @@ pub(super) fn compare(
         if !old.became(&later, epoch) {
             return Ok(Comparison::Unrelated);
         }
-        let (mut new, is_overwritten) = (old.clone(), old.is_overwritten_by(&later));
+        let (mut new, overwrite) = (old.clone(), old.overwrite(&later));
         new.restrict(later);
         Ok(match new == old {
-            true => Comparison::Unrestricted { is_overwritten },
+            true => Comparison::Unrestricted { overwrite },
             false => Comparison::Restricted {
-                is_overwritten,
+                overwrite,
                 name: old.title(),
                 value: new.encode_to_vec().into(),
             },
@@ -236,20 +296,31 @@ fn move_to_owner(ns: &mut Namespace<'_>, old: &VolumeInfo, owner: &str) -> Resul
     Ok(())
 }
 
+fn bits(entry: &OzoneAclInfo) -> u32 {
+    entry.rights.iter().rev().fold(0, |bits, byte| bits << 8 | u32::from(*byte))
+}
+
+/// The rights that a list gives the grantee of an entry, in its scope.
+fn rights_of(acls: &[OzoneAclInfo], entry: &OzoneAclInfo) -> u32 {
+    let same = acls.iter().filter(|it| {
+        (it.r#type, &it.name, it.acl_scope) == (entry.r#type, &entry.name, entry.acl_scope)
+    });
+    same.map(bits).filter(|it| it & NONE == 0).fold(0, |all, it| all | it)
+}
+
+/// What is left of an entry whose grantee now has these rights.
+fn remaining(entry: &OzoneAclInfo, now: u32) -> u32 {
+    match bits(entry) {
+        then if then & NONE != 0 || now & ALL != 0 => then,
+        then if then & ALL != 0 => now,
+        then => then & now,
+    }
+}
+
 /// Leaves each grantee the rights that both lists give.
 fn restrict_acls(acls: &mut Vec<OzoneAclInfo>, later: &[OzoneAclInfo]) {
-    let bits =
-        |rights: &[u8]| rights.iter().rev().fold(0, |bits, byte| bits << 8 | u32::from(*byte));
     acls.retain_mut(|entry| {
-        let same = later.iter().filter(|it| {
-            (it.r#type, &it.name, it.acl_scope) == (entry.r#type, &entry.name, entry.acl_scope)
-        });
-        let (then, now) = (bits(&entry.rights), same.fold(0, |all, it| all | bits(&it.rights)));
-        let left = match [then, now].map(|it| it & bits(acl::ALL) != 0) {
-            [_, true] => then,
-            [true, false] => now,
-            [false, false] => then & now,
-        };
+        let (then, left) = (bits(entry), remaining(entry, rights_of(later, entry)));
         if left != then {
             entry.rights = left.to_le_bytes().to_vec().into();
             acl::settle(entry);

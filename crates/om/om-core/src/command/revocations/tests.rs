@@ -4,13 +4,13 @@ use hdds_proto::hdds::KeyValue;
 use om_proto::identity::record::Kind;
 use om_proto::identity::{AccessKey, Record};
 use om_proto::inode::property::PERMISSION;
-use om_proto::{BucketInfo, DirectoryInfo, OzoneAclInfo, UserPolicies};
+use om_proto::{BucketInfo, DirectoryInfo, KeyInfo, OzoneAclInfo, UserPolicies};
 use ozone_db::{Durability, MemoryStore};
 use prost::Message;
 
 use super::*;
 use crate::acl;
-use crate::tables::{BUCKET, DIRECTORY, IDENTITY, Table, USER_POLICY};
+use crate::tables::{BUCKET, DIRECTORY, IDENTITY, KEY, Table, USER_POLICY};
 
 const ROW: &str = "/1/2/2/row";
 const ALLOW: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
@@ -93,6 +93,47 @@ fn a_mode_follows_its_directory_through_a_rename_and_a_deletion() {
         &[(MOVED, None), (ROW, Some(directory(6, "700")))],
     ];
     assert_eq!(restored(&DIRECTORY, directory(5, "755"), 0, &later), Some(directory(5, "750")));
+}
+
+#[test]
+fn the_right_none_revokes_its_entry() {
+    let voided = |mut bucket: BucketInfo| {
+        bucket.acls[0].rights = vec![0x80, 1].into();
+        bucket
+    };
+    let (old, later) = (bucket(&[("eve", 0x80)]), [(ROW, Some(voided(bucket(&[("eve", 0)]))))]);
+    assert_eq!(restored(&BUCKET, old.clone(), 0, &[&later]), Some(bucket(&[])));
+    assert_eq!(restored(&BUCKET, voided(old.clone()), 0, &[&later]), Some(voided(old)));
+}
+
+fn key(object_id: u64, creation_time: u64, rights: &[(&str, u8)]) -> KeyInfo {
+    let (object_id, acls) = (Some(object_id), bucket(rights).acls);
+    KeyInfo { object_id, creation_time, acls, ..KeyInfo::default() }
+}
+
+#[test]
+fn an_overwrite_with_a_new_acl_revokes_only_what_is_later_taken_from_it() {
+    let old = key(5, 1, &[("alice", 0x80), ("bob", 3), ("eve", 1)]);
+    let [overwritten, revoked, again] = [
+        key(5, 2, &[("mallory", 0x80), ("bob", 1), ("eve", 1)]),
+        key(5, 2, &[("mallory", 0x80)]),
+        key(5, 3, &[("alice", 0x80)]),
+    ]
+    .map(|it| [(ROW, Some(it))]);
+    assert_eq!(restored(&KEY, old.clone(), 0, &[&overwritten, &again]), Some(old.clone()));
+    let found = restored(&KEY, old, 0, &[&overwritten, &revoked, &again]);
+    assert_eq!(found, Some(key(5, 1, &[("alice", 0x80)])));
+}
+
+#[test]
+fn an_acl_follows_a_key_whose_name_is_reused_at_once() {
+    const MOVED: &str = "/1/2/2/moved";
+    let old = key(5, 1, &[("eve", 1)]);
+    let later: [&[_]; 2] = [
+        &[(ROW, Some(key(6, 2, &[]))), (MOVED, Some(old.clone()))],
+        &[(MOVED, Some(key(5, 1, &[])))],
+    ];
+    assert_eq!(restored(&KEY, old, 0, &later), Some(key(5, 1, &[])));
 }
 
 #[test]
