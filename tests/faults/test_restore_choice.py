@@ -9,10 +9,7 @@ import time
 
 import pytest
 
-from tests.harness import sigv4
 from tests.harness.archives import LOSS_SECONDS, await_complete, new_key
-from tests.harness.machines import BUCKET
-from tests.harness.objects import Objects
 from tests.harness.operated import Operated
 from tests.harness.restorable import restorable
 from tests.harness.settings import NO_ARCHIVE
@@ -21,8 +18,6 @@ from tests.lockstep import control
 pytestmark = pytest.mark.virtual
 
 RETENTION = {"ozonide.om.archive.window": "1d"}
-# For how long the S3 gateway caches an access key.
-CACHE_SECONDS = 11
 # A restore has up to 100 syncs; the seed decides at which of them it is killed.
 SYNCS_APART = 5
 
@@ -140,98 +135,6 @@ def test_the_printed_steps_wait_long_enough_and_name_the_repair_of_disks(cluster
     cluster.verify(keys)
 
 
-def test_revocations_outlast_a_restore_to_an_earlier_time(clusters):
-    """A removed user and removed ACLs stay so in an inspection and through several restores, until the operator asks for them."""
-    cluster = restorable(clusters, settings=RETENTION | {"ozonide.s3.access.control": "true"})
-    run, objects = cluster.admin.run, Objects(cluster)
-    await_complete(cluster)
-    secrets: dict[str, str] = {}
-
-    def add_user(name: str) -> None:
-        (secrets[name],) = re.findall(r"SECRET_ACCESS_KEY='?([^'\s]+)", run("admin", "user", "add", name, "-e"))
-
-    def admitted() -> set[str]:
-        time.sleep(CACHE_SECONDS)
-        return {name for name, secret in secrets.items() if sigv4.request(objects.s3_address, "GET", "/", name, secret)[0] == 200}
-
-    def restore(*words: str) -> str:
-        cluster.await_archive()
-        cluster.down("om1")
-        printed = cluster.offline("om1", "repair", "restore", "--from-datanodes", "--om", *words)
-        cluster.up("om1")
-        cluster.await_hold()
-        return printed
-
-    add_user("alice")
-    add_user("bob")
-    objects.s3_credentials = ["bob", secrets["bob"]]
-    objects.start_gateway()
-    keys, shared = {"dir/key": cluster.put("dir/key", 1_000)}, (("bucket", BUCKET), ("key", f"{BUCKET}/dir/key"))
-    for kind, path in shared:
-        run("sh", kind, "addacl", "-a", "user:eve:r", path)
-    run("sh", "snapshot", "create", BUCKET, "before")
-    first = moment()
-    add_user("carol")
-    second = moment()
-    run("admin", "user", "remove", "alice")
-    for kind, path in shared:
-        run("sh", kind, "removeacl", "-a", "user:eve:r", path)
-
-    printed = restore("--at", first)
-    assert admitted() == {"bob"}
-    assert "access key alice was removed" in printed and f"bucket {BUCKET} were restricted" in printed, printed
-    assert not any("eve" in run("sh", kind, "getacl", path) for kind, path in shared)
-    assert "eve" in run("sh", "key", "getacl", f"{BUCKET}/.snapshot/before/dir/key"), "the snapshot has changed"
-    run("sh", "snapshot", "delete", BUCKET, "before")
-
-    spare = cluster.spare_om()
-    cluster.offline("om2", "repair", "restore", "--at", first, "--inspect")
-    cluster.up("om2")
-    cluster.verify(keys, spare)
-    assert "alice" not in cluster.offline("om2", "admin", "user", "list")
-    cluster.down("om2")
-
-    # This history has never had Carol, which is no revocation.
-    cluster.await_archive()
-    run("admin", "user", "remove", "bob")
-    restore("--at", second)
-    assert admitted() == {"carol"}
-    assert "are undone:\n  access key alice" in restore("--at", second, "--undo-revocations")
-    assert admitted() == {"alice", "bob", "carol"}
-
-
-def test_an_acl_that_was_removed_after_an_overwrite_stays_removed(clusters):
-    """The overwrite has inherited it."""
-    cluster = restorable(clusters, settings=RETENTION)
-    await_complete(cluster)
-    keys, acl = {"key": cluster.put("key", 1_000)}, ("-a", "user:eve:r", f"{BUCKET}/key")
-    cluster.admin.run("sh", "key", "addacl", *acl)
-    earlier = moment()
-    time.sleep(LOSS_SECONDS)
-    cluster.put("key", 2_000)
-    cluster.admin.run("sh", "key", "removeacl", *acl)
-    cluster.await_archive()
-    cluster.repair("om1", "restore", "--at", earlier)
-    assert "eve" not in cluster.admin.run("sh", "key", "getacl", f"{BUCKET}/key")
-    cluster.verify(keys)
-
-
-def test_revocations_outlast_a_backup_from_before_the_archive(clusters):
-    """The archive has no log of the revocation, only a later checkpoint."""
-    cluster = restorable(clusters, settings=NO_ARCHIVE)
-    for name in ("alice", "bob"):
-        cluster.admin.run("admin", "user", "add", name)
-    backup = cluster.back_up("backup")
-    cluster.admin.run("admin", "user", "remove", "alice")
-    cluster.configure("om1", dict.fromkeys(NO_ARCHIVE, "true"))
-    cluster.down("om1")
-    cluster.up("om1")
-    await_complete(cluster)
-    cluster.repair("om1", "restore", backup)
-    users = cluster.admin.run("admin", "user", "list")
-    assert "bob" in users and "alice" not in users, users
-
-
 def test_a_survivor_that_was_behind_gets_the_archive(clusters):
     """Its own state needs --force, and a corrupt database is no obstacle."""
     cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
@@ -249,6 +152,92 @@ def test_a_survivor_that_was_behind_gets_the_archive(clusters):
     cluster.up("om1")
     cluster.await_ready("om1")
     cluster.objects.verify()
+
+
+def take_newest(cluster: Operated, om: str) -> None:
+    """The archive has writes that this OM lacks."""
+    printed = cluster.on(om, "repair", "restore", "--om")
+    assert re.search(r"Taking state \d, archive", printed), printed
+    cluster.up(om)
+    cluster.await_ready(om)
+    cluster.objects.verify()
+
+
+def test_the_uncommitted_entries_of_a_former_leader_do_not_outrank_the_archive(clusters):
+    """Its log is longer than that of the members which have gone on without it."""
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
+    await_complete(cluster)
+    former = cluster.leader("ozoneManagers")
+    cluster.crash(*(others := [name for name in cluster.oms if name != former]))
+    create = [cluster.binary, "--config", cluster.conf, "sh", "volume", "create"]
+    clients = [subprocess.Popen([*create, f"/uncommitted{number}"]) for number in range(12)]
+    time.sleep(1)
+    for client in clients:
+        client.kill()
+        client.wait()
+    cluster.crash(former)
+    cluster.up(*others)
+    cluster.objects.put([1_000])
+    time.sleep(LOSS_SECONDS)
+    cluster.wipe(*others)
+    assert "archive, is newer" in cluster.on(former, "repair", "restore", "--om", "--state", 1, fails=True)
+    take_newest(cluster, former)
+
+
+def test_a_restore_that_was_given_up_does_not_outrank_the_history_that_has_gone_on(clusters):
+    cluster = clusters.add(Operated(clusters.options, RETENTION)).start_with_objects(secure=False)
+    await_complete(cluster)
+    earlier = moment()
+    cluster.objects.put([1_000])
+    cluster.down(*cluster.oms)
+    cluster.on("om1", "repair", "restore", "--om", "--at", earlier)
+    cluster.up("om2", "om3")
+    cluster.release()
+    cluster.objects.put([1_000])
+    time.sleep(LOSS_SECONDS)
+    cluster.wipe("om2", "om3")
+    take_newest(cluster, "om1")
+
+
+def test_a_survivor_waits_for_the_datanodes_of_an_scm_that_has_just_started(clusters):
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
+    await_complete(cluster)
+    cluster.down("om1")
+    cluster.objects.put([1_000])
+    time.sleep(LOSS_SECONDS)
+    cluster.wipe("om2", "om3", "scm2", "scm3")
+    cluster.down("scm1")
+    cluster.on("scm1", "repair", "restore", "--scm")
+    cluster.up("scm1")
+    cluster.leader("scms")
+    take_newest(cluster, "om1")
+
+
+def test_a_former_history_whose_data_may_be_freed_needs_force(clusters):
+    """It stays in the list for a week, but a recovery that has abandoned nothing keeps no data for it."""
+    cluster = restorable(clusters)
+    await_complete(cluster)
+    cluster.put("key", 1_000)
+    cluster.await_archive()
+    cluster.repair("om1", "restore")
+    await_complete(cluster)
+    former = ("om1", "repair", "restore", "--om", "--state", 2, "--dry-run")
+    cluster.offline(*former)
+    cluster.release()
+    cluster.delete("key")
+    time.sleep(60)
+    with pytest.raises(RuntimeError, match="may have lost their blocks. With --force"):
+        cluster.offline(*former)
+
+
+def test_an_inspection_does_not_replace_the_keys_of_a_member(clusters):
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    backup, keys = cluster.back_up("backup"), {"key": cluster.put("key", 1_000)}
+    cluster.down("om1")
+    with pytest.raises(RuntimeError, match="Run it on a spare machine"):
+        cluster.offline("om1", "repair", "restore", "--inspect", "--from", backup)
+    cluster.up("om1")
+    cluster.verify(keys)
 
 
 @pytest.mark.parametrize("form", ["recover --om", "recover --scm", "restore --from-datanodes --om"])

@@ -82,19 +82,25 @@ pub fn local_state(conf: &Configuration, verifies: bool) -> anyhow::Result<Optio
         if verifies {
             store.verify()?;
         }
-        (state.has_data, last) = (has_keys(&store)?, Applied::in_store(&store)?.map(|at| at.index));
+        (state.has_data, last) = (has_keys(&store)?, Applied::in_store(&store)?);
     }
     let (log, group) = (&settings.ratis_directory, group_id(&settings.service));
-    member_of(settings)?.require_log_after(last)?;
-    multiraft::look_behind(log, group, last, &mut |at, _| {
-        last = Some(at.index);
+    let applied = last.map(|at| at.index);
+    member_of(settings)?.require_log_after(applied)?;
+    multiraft::look_behind(log, group, applied, &mut |at, _| {
+        last = Some(Applied { term: at.term, index: at.index });
         ControlFlow::Continue(())
     })?;
-    let Some(index) = last else { return Ok(None) };
+    let Some(Applied { term, index }) = last else { return Ok(None) };
     state.cluster_id =
         init::read_version(settings)?.context("om/current/VERSION is missing")?.cluster_id;
-    (state.index, state.is_alone) = (index, settings.members.len() == 1);
+    (state.term, state.index, state.is_alone) = (term, index, settings.members.len() == 1);
     Ok(Some(state))
+}
+
+/// Whether this Ozone Manager is set to write an archive.
+pub fn archives(conf: &Configuration) -> bool {
+    Settings::read(conf).is_ok_and(|it| it.archive.is_enabled)
 }
 
 /// Whether a restore of this Ozone Manager's state is known to have abandoned the change at a log index.
@@ -102,6 +108,20 @@ pub fn has_abandoned(member: &Member, index: u64) -> bool {
     let origin =
         database::look(&member.database()).and_then(|it| crate::archive::Origin::read(&it));
     origin.is_ok_and(|it| it.has_abandoned(index))
+}
+
+/// Why the archive's selected state is newer than that of this Ozone Manager, whatever their log indexes are.
+pub fn why_overtaken(member: &Member, local: &LocalState, survey: &Survey) -> Option<&'static str> {
+    let (archived, store) =
+        (survey.selected.as_ref().ok()?, database::look(&member.database()).ok()?);
+    let epoch = epoch::read(&store, "").ok()?.number;
+    if epoch == archived.writer.epoch {
+        return (survey.term > Some(local.term)).then_some("a later leader has gone on without it");
+    }
+    let began_ms = crate::archive::Origin::read(&store).ok()?.began_ms;
+    let last_ms = began_ms.max(member.written_ms()?);
+    (epoch > archived.writer.epoch && last_ms < archived.end.time_ms)
+        .then_some("it is from a restore, after which the former history has gone on")
 }
 
 /// The last log index of a backup.

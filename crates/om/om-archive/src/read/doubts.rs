@@ -4,7 +4,7 @@
 
 use super::choice::{Candidate, NAMED_MAX, Plan, Wanted};
 use crate::catalog::{Catalog, Link};
-use crate::kept::KeptTimes;
+use crate::kept::{KeptTimes, Span};
 use crate::utc;
 
 /// Members write the same change to their databases within this time.
@@ -25,6 +25,7 @@ impl Plan<'_> {
         self.awaited.extend(absent_datanodes(catalog, chosen, wanted));
         self.awaited.extend(absent_successors(catalog, chosen, wanted));
         self.doubts.extend(outside_window(catalog, chosen, wanted));
+        self.doubts.extend(outlived(catalog, chosen, wanted));
         self.doubts.extend(within_gap(catalog, candidates, chosen, wanted));
         self.doubts.extend(disabled(catalog, chosen));
         self.doubts.extend(before_postdated(catalog, chosen));
@@ -120,6 +121,21 @@ fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) ->
             "{} is outside ozonide.recovery.retention, so keys that were deleted since may have lost their blocks",
             utc(at_ms)
         ),
+    })
+}
+
+/// The last state of a history needs the blocks that another one has deleted since it became the current one.
+fn outlived(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
+    let (epoch, end_ms) = (chosen.writer().epoch, chosen.end.time_ms);
+    let current = catalog.links().filter(|it| it.log.is_current && it.label.writer.epoch != epoch);
+    let replaced_ms = current.map(|it| it.label.time_ms).filter(|ms| *ms > end_ms).min()?;
+    let is_kept = |span: &Span| *span.start() <= replaced_ms && end_ms <= *span.end();
+    let is_lost = !KeptTimes::of(catalog).spans(wanted.now_ms).iter().any(is_kept);
+    (is_lost && wanted.at_ms.is_none()).then(|| {
+        format!(
+            "another history has replaced it at {}, outside ozonide.recovery.retention, so keys that were deleted since may have lost their blocks",
+            utc(replaced_ms)
+        )
     })
 }
 

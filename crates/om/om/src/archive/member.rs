@@ -71,11 +71,16 @@ fn is_archived(table: &str, key: &[u8]) -> bool {
 }
 
 fn index_of(batch: &Batch) -> Option<u64> {
+    applied_by(batch).map(|at| at.index)
+}
+
+/// The last log entry whose rows are in a batch.
+pub(super) fn applied_by(batch: &Batch) -> Option<Applied> {
     batch.edits.iter().rev().find_map(|edit| match edit {
         Edit::Put { table: tables::TRANSACTION_INFO, key, value }
             if key == tables::TRANSACTION_INFO_KEY =>
         {
-            Some(Applied::from_row(value)?.index)
+            Applied::from_row(value)
         }
         _ => None,
     })

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use futures_util::future::LocalBoxFuture;
 use hdds_client::archive::Locations;
 use hdds_proto::recovery::{METHOD, Request, Response};
-use om_archive::{Fetched, History, Progress};
+use om_archive::{Fetched, History, Progress, Reader};
+use om_core::tables;
 use ozone_config::Configuration;
 
 use super::fetch::{ArchiveQuery, Archived, Connection, hold_deletions};
+use super::member::applied_by;
 use crate::ids::now_ms;
 
 /// The states of a service that do not depend on its members.
@@ -23,6 +25,8 @@ pub struct Survey {
     pub histories: Vec<History>,
     /// The state that the query selects, with its doubts among the warnings.
     pub selected: anyhow::Result<Fetched>,
+    /// The Raft term of the last change of that state, if the log has it and the query names no time.
+    pub term: Option<u64>,
     /// The directories of the backups that SCM remembers. They may be on other machines.
     pub backups: Vec<PathBuf>,
 }
@@ -46,6 +50,10 @@ impl Survey {
                 ..query.clone()
             };
             let selected = Archived::fetch(conf, &trial, report).await.map(|it| it.fetched);
+            let term = match selected.as_ref().ok().filter(|_| query.at_ms.is_none()) {
+                Some(state) => last_term(reader, state).await,
+                None => None,
+            };
             let registered =
                 Locations::query(scm).await?.unwrap_or_default().datanodes.into_values();
             let mut datanodes: Vec<_> =
@@ -63,6 +71,7 @@ impl Survey {
                 datanodes,
                 histories: reader.recovery_points(now_ms()).await?,
                 selected,
+                term,
                 backups: newest
                     .chain(protected.map(|it| it.directory))
                     .map(PathBuf::from)
@@ -84,4 +93,17 @@ impl Survey {
             hold_deletions(&connection.scm, &connection.reader.service).await
         })
     }
+}
+
+async fn last_term(reader: &Reader, Fetched { writer, end, .. }: &Fetched) -> Option<u64> {
+    let mut term = None;
+    let note = &mut |_, batch| {
+        term = term.or(applied_by(&batch).filter(|at| at.index == end.index).map(|at| at.term));
+        Ok(())
+    };
+    reader
+        .later_changes(writer.epoch, end.index.saturating_sub(1), &tables::ALL, note)
+        .await
+        .ok()?;
+    term
 }

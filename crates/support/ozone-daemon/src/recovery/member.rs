@@ -53,6 +53,8 @@ pub struct LocalState {
     pub cluster_id: String,
     /// Its last log index.
     pub index: u64,
+    /// The Raft term of that entry; 0 for SCM, whose states are not compared.
+    pub term: u64,
     /// Whether it has a key or a container. A cluster that was created by a start on empty disks gets neither.
     pub has_data: bool,
     /// Whether it is known to be the only member of its Raft group.

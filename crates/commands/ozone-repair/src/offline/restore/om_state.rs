@@ -10,6 +10,7 @@ use backup::Daemon::OzoneManager;
 use indicatif::HumanBytes;
 use om::recovery::{Archived, Progress, Restored, Revoked, Survey, utc};
 use ozone_cli::Session;
+use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair};
 
 use super::request::{Form, Request};
@@ -44,13 +45,20 @@ pub async fn restore(
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<Outcome> {
     let (conf, report, began) = (&session.conf, &progress(session), Instant::now());
+    // Scripts of the earlier forms may replace any state.
+    let replaces_keys = request.form == Form::Restore && om.usable().is_some_and(|it| it.has_data);
+    ensure!(
+        !request.inspect || !replaces_keys || request.options.force,
+        "--inspect would replace {}, which has keys. Run it on a spare machine with an empty metadata directory, or add --force. Nothing was changed",
+        om.member.database().display()
+    );
     let named =
         request.from.as_ref().map(|it| named_backups(it, OzoneManager, request)).transpose()?;
     let mut query = request.query();
     if request.inspect && query.service.is_none() {
         query.service = named.iter().flatten().find_map(|(_, it)| it.om_service.clone());
     }
-    query.patience = request.options.wait.unwrap_or_else(|| patience(om, request, scm));
+    query.patience = request.options.wait.unwrap_or_else(|| patience(conf, om, request, scm));
     let survey = if scm == Scm::Stopped {
         Err(anyhow!(NO_SCM))
     } else {
@@ -102,7 +110,8 @@ pub async fn restore(
             let mut revoked = None;
             if let Some(local) = om.usable()
                 && is_of_cluster(&local.cluster_id, repair)?
-                && admit_older(&states, (row, local.index), request, repair)?
+                && let index = states.rows[row].rank.unwrap_or(local.index)
+                && admit_older(&states, (row, index), request, repair)?
             {
                 revoked = revoked_after(Restored::Local).await;
             }
@@ -143,12 +152,15 @@ pub async fn restore(
     Ok(if request.inspect { Outcome::Inspects } else { Outcome::Restored })
 }
 
-fn patience(om: &Service, request: &Request, scm: Scm) -> Duration {
+fn patience(conf: &Configuration, om: &Service, request: &Request, scm: Scm) -> Duration {
     let is_lost = om.usable().is_none_or(|it| !it.has_data && scm == Scm::Provisional)
         && request.from.is_none();
+    let replaces = request.form == Form::Restore && !request.dry_run && !request.inspect;
     match request.form {
         Form::Rebuild => DATANODE_WAIT,
-        Form::Restore if is_lost && !request.dry_run && !request.inspect => DATANODE_WAIT,
+        _ if replaces && is_lost => DATANODE_WAIT,
+        // A running SCM may have just started too.
+        _ if replaces && om::recovery::archives(conf) => COMPARISON_WAIT,
         _ if scm == Scm::Provisional => COMPARISON_WAIT,
         _ => Duration::ZERO,
     }
@@ -187,6 +199,14 @@ fn list<'a>(
     if om.usable().zip(survey).is_some_and(|(local, survey)| local.cluster_id != survey.cluster_id)
     {
         states.rows[0].pass_over("it belongs to another cluster than SCM");
+    }
+    if let Some((local, survey)) = om.usable().zip(survey)
+        && let Ok(archived) = &survey.selected
+        && states.rows[0].rank >= Some(archived.end.index)
+        && let Some(cause) = om::recovery::why_overtaken(&om.member, local, survey)
+    {
+        states.rows[0].rank = Some(archived.end.index.saturating_sub(1));
+        states.rows[0].description += &format!("; {cause}");
     }
     if request.inspect {
         states.rows[0].rank = None;

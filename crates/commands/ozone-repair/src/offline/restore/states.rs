@@ -35,7 +35,8 @@ pub struct State {
     pub description: String,
     /// The time of its last change, in milliseconds since 1970.
     pub until_ms: Option<u64>,
-    /// Its last log index, if it may be taken without being named. Log indexes grow from each epoch to the next.
+    /// Its last log index, if it may be taken without being named. Log indexes grow from each epoch to the next. A
+    /// member whose last entries the service has discarded ranks below the archive.
     pub rank: Option<u64>,
 }
 
