@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ozone_daemon::archive::Copy;
 use ozone_daemon::exchange;
 use ozone_db::{DbError, Store};
-use ozone_db_rocks::{RocksSettings, RocksStore};
+use ozone_db_rocks::{RocksSettings, RocksStore, recover_manifest};
 use scm_core::tables;
 
 /// Opens `scm.db` for reading and writing.
@@ -18,9 +18,10 @@ pub fn open(path: &Path) -> Result<Arc<dyn Store>, DbError> {
     Ok(Arc::new(RocksStore::open(path, &tables::ALL, &settings)?))
 }
 
-/// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.
+/// Completes a snapshot installation that a crash interrupted, repairs a torn manifest, and removes leftover checkpoints.
 pub fn recover(path: &Path) -> anyhow::Result<()> {
     exchange::recover(path, || Ok(look(path)?))?;
+    recover_manifest(path)?;
     Copy::clean(path);
     Ok(())
 }

@@ -7,7 +7,7 @@ use om_core::{Applied, TableCache, parts, tables, usage};
 use ozone_daemon::archive::Copy;
 use ozone_daemon::exchange;
 use ozone_db::DbError;
-use ozone_db_rocks::{RocksSettings, RocksStore};
+use ozone_db_rocks::{RocksSettings, RocksStore, recover_manifest};
 
 use crate::archive::Recording;
 
@@ -35,10 +35,11 @@ pub(crate) fn applied(directory: &Path) -> Result<Option<Applied>, DbError> {
     look_in(directory)?.map_or(Ok(None), |store| Applied::in_store(&store))
 }
 
-/// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.
+/// Completes a snapshot installation that a crash interrupted, repairs a torn manifest, and removes leftover checkpoints.
 pub(crate) fn recover(directory: &Path) -> anyhow::Result<()> {
     let own = path(directory);
     exchange::recover(&own, || Ok(look(&own)?))?;
+    recover_manifest(&own)?;
     Copy::clean(&own);
     Ok(())
 }

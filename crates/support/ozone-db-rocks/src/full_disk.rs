@@ -14,7 +14,7 @@ use ozone_host::{Host, OpenMode};
 use rust_rocksdb::{DB, LogLevel};
 
 use crate::statistics::{JobListener, Statistics};
-use crate::{RocksSettings, error, families, family_names, manifest, options};
+use crate::{RocksSettings, error, families, family_names, options, recover_manifest};
 
 /// With fewer free bytes, RocksDB's text logs are emptied, no new one is written, and nothing is preallocated.
 const AMPLE_FREE_BYTES_MIN: u64 = 64 << 20;
@@ -40,13 +40,8 @@ pub(crate) fn open(
         options.set_allow_fallocate(false);
         empty_text_logs(path);
     }
-    let names = match family_names(path, tables, &options) {
-        Err(cause) if cause.is_lasting() => {
-            manifest::truncate_torn_tail(path).map_err(|_| cause)?;
-            family_names(path, tables, &options)?
-        }
-        listed => listed?,
-    };
+    recover_manifest(path)?;
+    let names = family_names(path, tables, &options)?;
     let families = || families(names.clone(), settings);
     let writable = |options: &_| match DB::open_cf_descriptors(options, path, families()) {
         Ok(db) => Ok(Handle { db, no_space: None }),

@@ -29,6 +29,7 @@ use rust_rocksdb::{
     DBCompressionType, FlushOptions, Options, ReadOptions, SstFileWriter, WriteBatch, WriteOptions,
 };
 
+pub use crate::manifest::recover_manifest;
 use crate::recovery::Opened;
 use crate::statistics::Statistics;
 

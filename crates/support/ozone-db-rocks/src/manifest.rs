@@ -2,88 +2,239 @@
 //!
 //! After a power cut, a file can have its new length while its last sectors still read as zeros.
 //! RocksDB ignores a last record that is cut short, but takes one that ends in zeros for corruption.
-//! Other damage stays an error, since dropping a record that was synced would lose rows.
+//!
+//! A disk that has lost synced sectors leaves the same zeros. Without those records, RocksDB would serve older rows and delete the
+//! SST files of the newer ones. So the other files must show that it has never acted on the missing records.
 
+mod edits;
+
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
-use crate::column_families;
+use ozone_db::DbError;
 
-const SECTOR_BYTES: usize = 512;
+use crate::{column_families, error};
+use edits::Edits;
 
-/// Removes the sectors of zeros at the end of the manifest of `database`, if that makes it readable.
-pub(crate) fn truncate_torn_tail(database: &Path) -> io::Result<()> {
-    let current = fs::read_to_string(database.join("CURRENT"))?;
-    let Some(Ok(number)) = current.trim_end().strip_prefix("MANIFEST-").map(str::parse::<u64>)
-    else {
-        return Ok(());
-    };
-    let path = database.join(format!("MANIFEST-{number:06}"));
-    let bytes = fs::read(&path)?;
-    let Some(last) = bytes.iter().rposition(|&byte| byte != 0) else { return Ok(()) };
-    let length = (last + 1).next_multiple_of(SECTOR_BYTES);
-    if length >= bytes.len() {
+const SECTOR_BYTES: u64 = 512;
+
+/// Removes a torn record from the end of the manifest of `database`. A daemon calls this before it opens its database read-only.
+///
+/// # Errors
+/// The manifest has lost synced records, or cannot be repaired. Other damage is left for the opening to report.
+pub fn recover_manifest(database: &Path) -> Result<(), DbError> {
+    let Some(manifest) = Manifest::current(database) else { return Ok(()) };
+    if !manifest.ends_in_zeros().unwrap_or(false) {
         return Ok(());
     }
-    let file = File::options().write(true).open(&path)?;
-    file.set_len(length as u64)?;
-    if column_families(database).is_err() {
-        return file.set_len(bytes.len() as u64);
+    let failed = |cause: io::Error| error(&manifest.path, format!("IO error: {cause}"));
+    let bytes = fs::read(&manifest.path).map_err(failed)?;
+    match column_families(database) {
+        // A whole record can end in a few zeros. If they begin in a header, RocksDB skips them silently.
+        Ok(_) if !edits::has_blank_header(&bytes) => return Ok(()),
+        Err(cause) if !cause.is_lasting() => return Err(cause),
+        _ => {}
     }
-    tracing::warn!(path = %path.display(), length, "truncated a torn record at the end of the manifest");
+    let written = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
+    let length = written.next_multiple_of(SECTOR_BYTES as usize).min(bytes.len());
+    let edits = Edits::decode(&bytes[..length]);
+    if let Some(evidence) = manifest.evidence_of_loss(database, edits).map_err(failed)? {
+        let message = format!(
+            "Corruption: MANIFEST-{:06} ends in zeros, and has lost synced records: {evidence}",
+            manifest.number
+        );
+        return Err(error(database, message));
+    }
+    let file = File::options().write(true).open(&manifest.path).map_err(failed)?;
+    file.set_len(length as u64).map_err(failed)?;
+    if let Err(cause) = column_families(database) {
+        file.set_len(bytes.len() as u64).map_err(failed)?;
+        return Err(cause);
+    }
+    tracing::warn!(path = %manifest.path.display(), length, "truncated a torn record at the end of the manifest");
     Ok(())
+}
+
+struct Manifest {
+    path: PathBuf,
+    /// RocksDB numbers all its files in the order of their creation.
+    number: u64,
+}
+
+impl Manifest {
+    fn current(database: &Path) -> Option<Self> {
+        let current = fs::read_to_string(database.join("CURRENT")).ok()?;
+        let number = current.trim_end().strip_prefix("MANIFEST-")?.parse().ok()?;
+        Some(Self { path: database.join(format!("MANIFEST-{number:06}")), number })
+    }
+
+    fn ends_in_zeros(&self) -> io::Result<bool> {
+        let file = File::open(&self.path)?;
+        let length = file.metadata()?.len();
+        let start = length.saturating_sub(1) / SECTOR_BYTES * SECTOR_BYTES;
+        let mut sector = vec![0; (length - start) as usize];
+        file.read_exact_at(&mut sector, start)?;
+        Ok(length > 0 && sector.iter().all(|&byte| byte == 0))
+    }
+
+    /// What shows that records after `edits` were synced. RocksDB itself notices the missing inputs of a compaction.
+    fn evidence_of_loss(
+        &self,
+        database: &Path,
+        edits: Option<Edits>,
+    ) -> io::Result<Option<String>> {
+        let Some(Edits { tables, oldest_log, families }) = edits else {
+            return Ok(Some("the others cannot be decoded".to_owned()));
+        };
+        // A manifest becomes the current one only after it has been synced with all files that are older.
+        if let Some(table) =
+            numbers(database, "", ".sst")?.range(..self.number).find(|it| !tables.contains(it))
+        {
+            return Ok(Some(format!("it does not list {table:06}.sst")));
+        }
+        // The options are written after the column families, and the rows of an unknown one would be skipped in the log.
+        if let Some(number) = numbers(database, "OPTIONS-", "")?.last() {
+            let options = fs::read_to_string(database.join(format!("OPTIONS-{number:06}")))?;
+            if options.matches("[CFOptions ").count() > families + 1 {
+                return Ok(Some(format!("it lacks a column family of OPTIONS-{number:06}")));
+            }
+        }
+        // A log is deleted only after its flush has been synced. Until the first flush, `oldest_log` is merely a lower bound.
+        let needed = oldest_log..=oldest_log.max(self.number);
+        let has_log = numbers(database, "", ".log")?.range(needed).next().is_some();
+        Ok((!has_log).then(|| "the write-ahead log that it needs has been deleted".to_owned()))
+    }
+}
+
+fn numbers(database: &Path, prefix: &str, suffix: &str) -> io::Result<BTreeSet<u64>> {
+    let mut numbers = BTreeSet::new();
+    for entry in fs::read_dir(database)? {
+        let name = entry?.file_name();
+        let digits = name.to_str().and_then(|it| it.strip_prefix(prefix)?.strip_suffix(suffix));
+        numbers.extend(digits.and_then(|it| it.parse::<u64>().ok()));
+    }
+    Ok(numbers)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
-    use ozone_db::{Batch, DbError, Durability, Store};
+    use ozone_db::{Batch, Durability, Store};
 
     use super::*;
     use crate::{RocksSettings, RocksStore};
 
+    const SECTOR: usize = SECTOR_BYTES as usize;
+    const TABLES: [&str; 4] = ["a", "b", "c", "d"];
+
     fn open(database: &Path) -> Result<RocksStore, DbError> {
-        RocksStore::open(database, &["table"], &RocksSettings::default())
+        RocksStore::open(database, &TABLES, &RocksSettings::default())
     }
 
-    /// Flushes a row, and returns the manifest with a further record whose last sectors are zeros.
-    fn torn_manifest(database: &Path) -> (PathBuf, Vec<u8>) {
-        let (store, mut batch) = (open(database).unwrap(), Batch::default());
-        batch.put("table", "key", "value");
-        store.write(batch, Durability::Memory).unwrap();
-        store.flush().unwrap();
-        drop(store);
-        let path = database.join(fs::read_to_string(database.join("CURRENT")).unwrap().trim_end());
-        let mut bytes = fs::read(&path).unwrap();
-        // A checksum, a length of 1,024, and the type of an unfragmented record.
-        bytes.extend([9, 9, 9, 9, 0, 4, 1]);
-        let end = bytes.len() + 1024;
-        bytes.resize(bytes.len().next_multiple_of(SECTOR_BYTES), 9);
-        bytes.resize(end, 0);
-        (path, bytes)
+    fn put(store: &RocksStore, key: &str) {
+        let mut batch = Batch::default();
+        for table in TABLES {
+            batch.put(table, key.to_owned(), "value");
+        }
+        store.write(batch, Durability::Synced).unwrap();
     }
 
-    #[test]
-    fn a_database_with_a_torn_manifest_opens_with_its_rows() {
+    fn has(store: &RocksStore, key: &str) -> bool {
+        TABLES.iter().all(|table| store.get(table, key.as_bytes()).unwrap().is_some())
+    }
+
+    fn manifest(database: &Path) -> (PathBuf, Vec<u8>) {
+        let path = Manifest::current(database).unwrap().path;
+        (path.clone(), fs::read(path).unwrap())
+    }
+
+    /// Copies the files that `to` lacks.
+    fn copy(from: &Path, to: &Path) {
+        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            if !to.join(entry.file_name()).exists() {
+                fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+            }
+        }
+    }
+
+    /// Opens a copy of `database` whose manifest has zeros from `offset` to beyond the next sector. Returns whether it has the row.
+    fn open_zeroed(database: &Path, offset: usize, key: &str) -> Result<bool, DbError> {
         let dir = tempfile::tempdir().unwrap();
-        let (path, bytes) = torn_manifest(dir.path());
-        fs::write(path, bytes).unwrap();
-        assert!(column_families(dir.path()).is_err());
-        assert_eq!(open(dir.path()).unwrap().get("table", b"key").unwrap().unwrap(), "value");
-    }
-
-    #[test]
-    fn a_manifest_with_other_damage_is_rejected_and_unchanged() {
-        let dir = tempfile::tempdir().unwrap();
-        let (path, torn) = torn_manifest(dir.path());
-        for offset in [10, torn.len() - 1] {
-            let mut bytes = torn.clone();
-            bytes[offset] ^= 1;
-            fs::write(&path, &bytes).unwrap();
-            assert!(open(dir.path()).is_err_and(|error| error.is_lasting()));
+        copy(database, dir.path());
+        let (path, mut bytes) = manifest(dir.path());
+        let length = bytes.len().max(offset + 2 * SECTOR);
+        bytes.truncate(offset);
+        bytes.resize(length, 0);
+        fs::write(&path, &bytes).unwrap();
+        let opened = open(dir.path()).map(|store| has(&store, key));
+        if opened.is_err() {
+            assert_eq!(
+                numbers(dir.path(), "", ".sst").unwrap(),
+                numbers(database, "", ".sst").unwrap()
+            );
             assert_eq!(fs::read(&path).unwrap(), bytes);
         }
+        opened
+    }
+
+    #[test]
+    fn a_flush_that_is_torn_anywhere_loses_no_row() {
+        for earlier_flushes in 0..2 {
+            let [dir, cut] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            drop(open(dir.path()).unwrap());
+            let store = open(dir.path()).unwrap();
+            for _ in 0..earlier_flushes {
+                put(&store, "earlier");
+                store.flush().unwrap();
+            }
+            put(&store, "key");
+            copy(dir.path(), cut.path());
+            store.flush().unwrap();
+            drop(store);
+            // The flush has written its files and records, and deleted nothing yet.
+            copy(dir.path(), cut.path());
+            let ((path, synced), (_, whole)) = (manifest(cut.path()), manifest(dir.path()));
+            fs::write(path, &whole).unwrap();
+            let sectors = (0..whole.len()).step_by(SECTOR).filter(|it| *it > synced.len());
+            for offset in sectors.chain([synced.len()]) {
+                assert!(open_zeroed(cut.path(), offset, "key").unwrap(), "at {offset}");
+            }
+        }
+    }
+
+    #[test]
+    fn lost_records_never_lose_a_row_silently() {
+        for last_event in ["creation", "flush", "recovery"] {
+            let dir = tempfile::tempdir().unwrap();
+            let store = open(dir.path()).unwrap();
+            put(&store, "key");
+            if last_event == "flush" {
+                store.flush().unwrap();
+            }
+            drop(store);
+            if last_event == "recovery" {
+                drop(open(dir.path()).unwrap());
+            }
+            // Some of these offsets lie in headers.
+            for offset in (0..manifest(dir.path()).1.len()).step_by(13) {
+                match open_zeroed(dir.path(), offset, "key") {
+                    Ok(has_row) => assert!(has_row, "{last_event} at {offset}"),
+                    Err(error) => assert!(error.is_lasting(), "at {offset}: {error}"),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_torn_manifest_with_other_damage_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        put(&open(dir.path()).unwrap(), "key");
+        let (path, mut bytes) = manifest(dir.path());
+        assert!(open_zeroed(dir.path(), bytes.len(), "key").unwrap());
+        bytes[0] ^= 1;
+        fs::write(path, &bytes).unwrap();
+        assert!(open_zeroed(dir.path(), bytes.len(), "key").unwrap_err().is_lasting());
     }
 }
