@@ -166,8 +166,10 @@ pub(crate) fn check_level(
         return Ok(());
     }
     let message = format!(
-        "{name} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
-         or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`"
+        "{name} requires all Ozone Managers to run this release of Ozonide, at feature level {level}, but the level is {}. \
+         After an upgrade or `lower-feature-level`, run `ozone admin om finalizeupgrade`. Otherwise a member runs Java Ozone or \
+         an older release, or is unreachable",
+        ns.agreed.level
     );
     Err(Failure::new(Status::NotSupportedOperation, message))
 }

@@ -30,7 +30,8 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
     let mut warning = Some(Instant::now() + WARNING_DELAY);
     let reviewing = async {
         loop {
-            last.extend(review(&membership).await);
+            let reports = review(&membership).await;
+            last.extend(reports.clone());
             let (level, mut behind) = (levels.current().level, raft.other_members());
             // A single OM has no member to inform, and Java Ozone is spared an entry that no client has asked for.
             if !behind.is_empty()
@@ -41,7 +42,8 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
                 tracing::debug!(error = error.message, "failed to replicate the feature level");
             }
             let is_low = level < FeatureLevel::CURRENT;
-            let accepted = behind.iter().filter_map(|node| Some(last.get(node)?.accepted));
+            // The last report of a member that is down may precede the finalization.
+            let accepted = reports.values().map(|it| it.accepted);
             let is_held = accepted.fold(levels.accepted(), Ord::min) < FeatureLevel::CURRENT;
             behind.retain(|node| last.get(node).is_none_or(Report::is_older));
             let hold = &levels.upgrade.finalization.hold;
