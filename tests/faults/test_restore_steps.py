@@ -33,6 +33,8 @@ def obey(cluster: Deployed, digit: str, *options: str) -> str:
         else:
             if action.startswith("Restart the datanodes"):
                 cluster.restart(*cluster.datanodes)
+            if action.startswith("Start all datanodes"):
+                cluster.up(*(name for name in cluster.datanodes if name not in cluster.processes))
             print(cluster.on(f"om{digit}", *re.findall("`ozone (.*?)`", action)[0].split()))
     return printed
 
@@ -46,12 +48,12 @@ def await_status(cluster: Deployed, pattern: str) -> None:
 
 @pytest.mark.parametrize("secure", [False, True], ids=["open", "secure"])
 def test_one_command_and_its_output_suffice(clusters, secure):
-    """One OM is lost, then two, then two OMs and two SCMs, then all. At last, all keys are deleted."""
+    """One OM is lost, then two, then two OMs and two SCMs with their machines, then all. At last, all keys are deleted."""
     cluster = deployed(clusters, {"ozonide.recovery.retention": "1d"}).start_with_objects(secure)
     for lost, stopped, taken in (
         (["om1"], [], r"om[23] \("),
         (["om2", "om3"], ["om1"], r"om1 \(this machine"),
-        (["om2", "om3", "scm2", "scm3"], ["om1", "scm1"], r"scm1 \(this machine"),
+        (["om2", "om3", "scm2", "scm3"], ["om1", "scm1", "dn2", "dn3"], r"scm1 \(this machine"),
         (cluster.managers, [], "archive"),
     ):
         time.sleep(LOSS_SECONDS)

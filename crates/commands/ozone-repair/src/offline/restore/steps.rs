@@ -53,7 +53,9 @@ pub fn print(
     }
     if of("scm").is_some() {
         steps.push(step(
-            &format!("Run `ozone admin safemode wait --timeout {SAFE_MODE_WAIT_SECONDS}`"),
+            &format!(
+                "Start all datanodes that are down, also those of replaced machines. Then run `ozone admin safemode wait --timeout {SAFE_MODE_WAIT_SECONDS}`"
+            ),
             "SCM is out of safe mode. Otherwise `ozone admin status` says what it waits for",
         ));
     }
