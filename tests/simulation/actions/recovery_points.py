@@ -6,7 +6,7 @@ import random
 import time
 
 from tests.harness import archives
-from tests.simulation.actions.restores import WINDOW, Restores
+from tests.simulation.actions.restores import FREEING_SECONDS, WINDOW, Restores
 from tests.simulation.catalog import action
 from tests.simulation.clients.admin import Json
 from tests.simulation.layouts import Layout
@@ -17,8 +17,6 @@ from tests.simulation.procedure import Procedure
 DAY = 86_400
 # A restore ends within this time, so it takes no moment that expires sooner.
 RESTORE_SECONDS = 60
-# A deleted key passes the services of the OM, SCM and the datanodes.
-FREEING_SECONDS = 200
 
 
 def text(seconds: float) -> str:

@@ -18,7 +18,7 @@ from tests.harness.settings import NO_ARCHIVE
 from tests.simulation.catalog import action
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE
-from tests.simulation.oracle.restored import State, Witnesses
+from tests.simulation.oracle.restored import Grants, State, Witnesses
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import SPARE, Procedure
 from tests.simulation.site import kind
@@ -28,6 +28,10 @@ WINDOW, OPEN_KEY_AGE = "ozonide.om.archive.window", "ozone.om.open.key.expire.th
 FOLLOWER_LAG_SECONDS = 0.1
 # Clients give up a connection after 20 s without an acknowledgement. Until then, the kernel of a killed daemon retransmits its replies.
 LOST_REPLIES_SECONDS = 23
+# A deleted key passes the services of the OM, SCM and the datanodes.
+FREEING_SECONDS = 200
+# So many clients send a write to a leader that has just lost its followers.
+CROWD = 40
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
@@ -116,6 +120,25 @@ class Restores(Procedure):
             self.bring_back(choice, spare, ["--from", backup.path, "--inspect"], ["restore", backup.path, "--inspect"])
             self.await_ready(spare)
             self.witnesses.check("inspection of a backup", backup.keys, backup.keys.keys() - promised.keys(), self.site.host(spare))
+
+    @action(weight=2, covers=["repair restore"])
+    def inspect_listed(self, choice: random.Random) -> None:
+        """A state of the list that needs no --force has all its data."""
+        self.begin()
+        if not (self.has_one_command and self.await_archive()):
+            raise Inapplicable
+        self.witnesses.change(choice)
+        if self.restored:
+            self.site.admin.close_containers()
+            time.sleep(FREEING_SECONDS)
+        self.await_archive()
+        with self.spare_om() as spare:
+            listed = self.on(spare, "repair", "restore", "--inspect", "--dry-run", refusal="--force")
+            number = choice.choice(re.findall(r"^ +(\d+) +archive +up to", listed, re.MULTILINE))
+            if "Next steps" in self.on(spare, "repair", "restore", "--inspect", "--state", number, refusal="--force"):
+                self.site.up(spare)
+                self.await_ready(spare)
+                self.witnesses.check_readable(f"state {number} of the list", self.site.host(spare))
 
     @contextlib.contextmanager
     def spare_om(self) -> Iterator[str]:
@@ -211,20 +234,45 @@ class Restores(Procedure):
         self.follow(choice, "Replace a member", *names, block=1)
 
     def recover_survivors(self, choice: random.Random) -> None:
-        """A backup keeps the blocks of the keys that a lagging survivor brings back."""
+        """A backup keeps the blocks of the keys that a lagging survivor brings back. It loses what the archive has only if the operator names its state."""
         peers = self.peers(names := self.choose_members(choice))
-        if lag := choice.choice([0, 0, 20]) if peers else 0:
+        if lag := choice.choice([0, 0, 1, 20]) if peers else 0:
             self.take_backup(choice)
+        has_om, own_state = kind(names[-1]) == "om", dict(self.witnesses.state)
+        is_overtaken = bool(lag) and has_om and self.has_one_command and self.await_archive()
+        if followers := self.peers(names[-1:]) if is_overtaken and choice.random() < 0.5 else []:
+            self.transfer_to(names[-1])
         time.sleep(FOLLOWER_LAG_SECONDS)
         with self.repairing(choice, "recovery", names):
-            lost = self.lose(choice, names if lag else names + peers, [] if lag else choice.choice([peers, []]))
+            with self.leading_alone(followers):
+                lost = self.lose(choice, names if lag else names + peers, [] if lag else choice.choice([peers, []]))
             if lag:
                 time.sleep(lag)
+                if is_overtaken:
+                    self.witnesses.change(choice)
+                    self.await_archive()
                 self.lose(choice, peers)
-            if kind(names[-1]) == "om":
+            if has_om:
                 self.run.roll_back(lost - FOLLOWER_LAG_SECONDS * bool(peers))
             for name in names:
-                self.bring_back(choice, name, choice.choice([[], ["--state", 1]]), ["recover"])
+                names_state = choice.random() < (0.25 if is_overtaken else 0.6) or not self.has_one_command
+                self.bring_back(choice, name, *((["--state", 1], ["recover"]) if names_state else ([], ["restore"])))
+                if is_overtaken and kind(name) == "scm":
+                    self.leader("scm")
+            if is_overtaken and names_state:
+                self.witnesses.state = own_state
+
+    @contextlib.contextmanager
+    def leading_alone(self, followers: list[str]) -> Iterator[None]:
+        """The block ends a leader whose log has many entries that these followers lack."""
+        self.site.crash(*followers)
+        clients = [self.launch(None, "sh", "volume", "create", f"/crowd{number}") for number in range(CROWD * bool(followers))]
+        time.sleep(bool(followers))
+        for client in clients:
+            client.kill()
+            client.communicate()
+        yield
+        self.site.up(*followers)
 
     def restore_backup(self, choice: random.Random) -> None:
         names = self.choose_members(choice)
@@ -330,10 +378,11 @@ class Rewinds(Procedure):
         return layout.datanodes >= 3
 
     def start(self) -> None:
-        self.restores = self.run.feature(Restores)
+        self.restores, self.grants = self.run.feature(Restores), Grants(self.run)
         self.note_moment()
 
     def note_moment(self) -> None:
+        self.grants.grant()
         self.restores.await_archive()
         time.sleep(archives.LOSS_SECONDS)
         self.moment, self.time, self.keys = time.monotonic(), datetime.datetime.now(datetime.UTC).isoformat(), dict(self.restores.witnesses.state)
@@ -361,10 +410,19 @@ class Rewinds(Procedure):
     def restore_moment(self, choice: random.Random) -> None:
         self.choose_moment(choice)
         with self.restores.repairing(choice, "restore to a point in time", names := [choice.choice(self.site.oms)]):
+            # The archive cannot be written without them.
+            self.stop(*(datanodes := choice.choice([[], [], self.site.datanodes])))
+            if choice.random() < 0.8:
+                self.grants.revoke(choice, has_datanodes=not datanodes)
+                time.sleep(FOLLOWER_LAG_SECONDS)
             self.stop(*self.site.oms)
+            self.site.up(*datanodes)
+            self.await_ready(*datanodes)
             self.restores.witnesses.state = dict(self.keys)
             self.run.roll_back(self.moment - archives.LOSS_SECONDS)
             self.bring_back(choice, names[0])
+        if self.restores.has_one_command:
+            self.grants.check(f"restore of {self.time}")
 
     def bring_back(self, choice: random.Random, name: str, *options: str) -> None:
         self.restores.bring_back(choice, name, ["--at", self.time, *options], ["restore", "--from-datanodes", "--at", self.time, *options])

@@ -9,12 +9,16 @@ from collections.abc import Collection
 from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
 
-VOLUME, BUCKET = "/restores", "/restores/keys"
+VOLUME, BUCKET, SHARED = "/restores", "/restores/keys", "/restores/shared"
 NAMES = [f"key{number}" for number in range(4)]
 SNAPSHOTS = ".snapshot/"
 READ_SECONDS_MAX = 20
 # The content of each key by its name, also of those in the snapshot.
 State = dict[str, bytes]
+
+
+def bucket_at(om: str) -> str:
+    return f"o3://{om}:9862{BUCKET}" if om else BUCKET
 
 
 class Witnesses:
@@ -54,13 +58,55 @@ class Witnesses:
             self.run.ozone("sh", "snapshot", "delete", BUCKET, snapshot)
         self.state = {name: content for name, content in self.state.items() if name in NAMES}
 
+    def read(self, name: str, om: str = "") -> bytes | str:
+        """Returns the content or the error."""
+        done = self.site.admin.attempt("sh", "key", "get", "--force", f"{bucket_at(om)}/{name}", self.file, seconds=READ_SECONDS_MAX)
+        return done.stderr if done.returncode else self.file.read_bytes()
+
+    def listed(self, om: str = "") -> set[str]:
+        return {key["name"] for key in json.loads(self.run.ozone("sh", "key", "list", bucket_at(om)))}
+
+    def check_readable(self, when: str, om: str) -> None:
+        """For a state whose moment is unknown."""
+        for name in sorted(self.listed(om)):
+            if isinstance(found := self.read(name, om), str):
+                raise Violation("bytes: a restore lacks promised data", f"{when}: {name}: {found}")
+
     def check(self, when: str, state: State, doubtful: Collection[str] = (), om: str = "") -> None:
         """The keys in `doubtful` may have lost their blocks, but must not have other bytes."""
-        bucket = f"o3://{om}:9862{BUCKET}" if om else BUCKET
-        listed = {key["name"] for key in json.loads(self.run.ozone("sh", "key", "list", bucket))}
-        if listed != state.keys() & NAMES:
+        if (listed := self.listed(om)) != state.keys() & NAMES:
             raise Violation("bytes: a restore has other keys", f"{when}: {sorted(listed)} instead of {sorted(state)}")
         for name, content in state.items():
-            done = self.site.admin.attempt("sh", "key", "get", "--force", f"{bucket}/{name}", self.file, seconds=READ_SECONDS_MAX)
-            if name not in doubtful if done.returncode else self.file.read_bytes() != content:
-                raise Violation("bytes: a restore lacks promised data", f"{when}: {name}: {done.stderr or 'wrong bytes'}")
+            if name not in doubtful if isinstance(found := self.read(name, om), str) else found != content:
+                raise Violation("bytes: a restore lacks promised data", f"{when}: {name}: {found if isinstance(found, str) else 'wrong bytes'}")
+
+
+class Grants:
+    """Rights that exist at a moment. A restore to that moment keeps each, unless it was revoked since."""
+
+    def __init__(self, run: Run) -> None:
+        self.run, self.numbers = run, itertools.count()
+        self.path, self.is_revoked = "", False
+        run.ozone("sh", "bucket", "create", SHARED)
+
+    def grant(self) -> None:
+        """On a new empty key."""
+        self.path, self.is_revoked = f"{SHARED}/key{next(self.numbers)}", False
+        self.run.ozone("fs", "-touchz", self.path)
+        self.run.ozone("sh", "key", "addacl", "-a", "user:kept:r,user:revoked:r", self.path)
+
+    def revoke(self, choice: random.Random, has_datanodes: bool) -> None:
+        if self.is_revoked:
+            return
+        path, self.is_revoked = self.path, True
+        if choice.random() < 0.3 and has_datanodes:
+            self.run.ozone("fs", "-mv", self.path, path := f"{self.path}.old")
+            self.run.ozone("fs", "-touchz", self.path)
+        command, acl = choice.choice([("removeacl", "user:revoked:r"), ("addacl", "user:revoked:n"), ("setacl", "user:kept:r")])
+        self.run.ozone("sh", "key", command, "-a", acl, path)
+
+    def check(self, when: str) -> None:
+        entries = json.loads(self.run.ozone("sh", "key", "getacl", self.path))
+        readers = {it["name"] for it in entries if it["aclList"] == ["READ"]}
+        if readers != ({"kept"} if self.is_revoked else {"kept", "revoked"}):
+            raise Violation("access: a restore has other rights than those that were not revoked", f"{when}: {self.path}: {entries}")
