@@ -50,8 +50,9 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
         for place in (("Inspect an earlier state", 0), ("Undo a mass deletion", 1))
     )
     spare = cluster.spare_om()
-    error = failure_of(cluster, "om2", "-D", f"ozone.metadata.dirs={cluster.root / 'data/om1'}", *inspect)
-    assert "in use by a running daemon" in error, error
+    for options, refusal in (([], "Run it on a spare machine"), (["--force"], "in use by a running daemon")):
+        error = failure_of(cluster, "om2", "-D", f"ozone.metadata.dirs={cluster.root / 'data/om1'}", *inspect, *options)
+        assert refusal in error, error
     cluster.offline("om1", *restore, "--dry-run")
     cluster.offline("om2", *inspect)
     cluster.up("om2")
