@@ -86,6 +86,12 @@ class Fault(Feature):
         finally:
             self.run.faulty_machines -= machines
 
+    def silence_machine(self, names: list[str], seconds: float) -> None:
+        """Holds a machine that acknowledges nothing. The kernel of a client doubles its wait for that, which no gateway can help."""
+        self.hold(names, seconds)
+        if set(names) & set(self.site.gateways):
+            next(it for it in reversed(self.run.latency.disturbances) if it.daemons == names).recovery += seconds
+
     @contextlib.contextmanager
     def aimed_at(self, name: str, choice: random.Random) -> Iterator[None]:
         """Runs the block while the daemon stands at one of its next sends, syncs or log lines."""

@@ -8,6 +8,7 @@ from tests.harness.deployed import machine_of
 from tests.harness.operated import remove
 from tests.lockstep.disk import Disk
 from tests.simulation.catalog import action
+from tests.simulation.clients.admin import Json
 from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
@@ -90,11 +91,20 @@ class Datanodes(Procedure):
                 with self.without(state, name):
                     self.stop(name)
                     time.sleep(choice.choice([5, 60]))
-                    if keys := [it for it in self.site.fsck()["keys"] if state == "DECOMMISSIONED" or it["status"] != "UNDER_REPLICATED"]:
+                    if keys := self.keys_that_need(name, state):
                         raise Violation("truth: a drained datanode is still needed", f"{name} is {state}: {keys[:3]}")
                     self.site.up(name)
             self.admin("datanode", "recommission", self.site.host(name))
             self.await_state(name, "IN_SERVICE")
+
+    def keys_that_need(self, name: str, state: str) -> list[Json]:
+        """A degraded pipeline of the others leaves containers under-replicated that the drained datanode never had."""
+        stored = {int(file.stem) for file in self.site.drives[machine_of(name)].point.rglob("metadata/*.container")}
+
+        def lacks_its_replica(key: Json) -> bool:
+            return state == "DECOMMISSIONED" and any(block["containerId"] in stored for block in key["blocks"])
+
+        return [key for key in self.site.fsck()["keys"] if key["status"] != "UNDER_REPLICATED" or lacks_its_replica(key)]
 
     @action(weight=3)
     def replace_disk(self, choice: random.Random) -> None:

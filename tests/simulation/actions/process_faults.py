@@ -83,7 +83,7 @@ class Hangs(Fault):
         machine, network = machine_of(name), self.site.network
         with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name), kind="hang" if is_suspended else "pause"):
             network.pause(machine)
-            self.hold(self.neighbors(name), duration(choice))
+            self.silence_machine(self.neighbors(name), duration(choice))
             if behind := network.resume(machine, is_suspended):
                 time.sleep(choice.choice([0, 3, 20]))
                 network.shift_clock(machine, behind)
@@ -104,7 +104,7 @@ class Power(Fault):
             self.run.log(f"cutting the power of {' '.join(machines)}")
             site.network.cut_power(machines, disks)
             site.crash(*names)
-        self.hold(names, duration(choice))
+        self.silence_machine(names, duration(choice))
         for machine in machines:
             site.network.set_connected(machine, True)
         busy = disks if self.stall_without(names) == OUTAGE and choice.random() < 0.6 else []
