@@ -163,6 +163,23 @@ impl RaftHandle {
         read.map(drop).map_err(|error| self.rpc_error(&error))
     }
 
+    /// Confirms that this member has led since `term`. A rejection that is not logged rests on its tables alone, and those are
+    /// stale if another leader was elected without its knowledge.
+    pub async fn confirm_leadership(&self, term: u64) -> Result<(), RpcError> {
+        self.check_leader()?;
+        // A barrier would wait for the disk.
+        if let Err(reason) = self.check_disks() {
+            return self.giving_way(&reason).map_or(Ok(()), Err);
+        }
+        if !self.server.can_read_locally(self.group) {
+            self.read_barrier().await?;
+        }
+        if self.term() == term {
+            return Ok(());
+        }
+        Err(RpcError::new(NOT_READY, format!("{} was elected again during the call.", self.node)))
+    }
+
     /// Checks that `om.db` and the Raft log can be written.
     ///
     /// # Errors

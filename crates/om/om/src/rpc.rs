@@ -173,8 +173,10 @@ impl Protocol for OzoneManagerProtocol {
         if !self.0.raft.levels.is_settled() && self.0.raft.check_leader().is_ok() {
             Box::pin(review::settle(&self.0.membership)).await;
         }
-        let begun = Instant::now();
+        let (begun, term) = (Instant::now(), self.0.raft.term());
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {
+            // The secret or the tenant may be newer than this member's tables.
+            Box::pin(self.0.raft.confirm_leadership(term)).await?;
             return self.0.unless_unreadable(begun, error_response(&request, error));
         }
         if self.0.modes_need_groups(&operation, &request) {

@@ -34,8 +34,9 @@ impl Service {
         context: &CallContext,
         step: Option<JobStep>,
         operation: Operation,
-        mut request: Box<OmRequest>,
+        request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
+        let term = self.raft.term();
         self.raft.check_leader()?;
         if let Err(reason) = self.raft.check_disks() {
             if let Some(redirect) = self.raft.giving_way(&reason) {
@@ -50,6 +51,20 @@ impl Service {
                 OmError::new(Status::NotSupportedOperation, message),
             ));
         }
+        let reply = self.submit(context, step, operation, request).await?;
+        if is_rejection(&reply) {
+            Box::pin(self.raft.confirm_leadership(term)).await?;
+        }
+        Ok(reply)
+    }
+
+    async fn submit(
+        &self,
+        context: &CallContext,
+        step: Option<JobStep>,
+        operation: Operation,
+        mut request: Box<OmRequest>,
+    ) -> Result<Bytes, RpcError> {
         if let Operation::Abort(abort) = operation {
             return Box::pin(self.abort(&context.user, &request, *abort)).await;
         }
