@@ -1,6 +1,7 @@
 """Lease recovery of a file that the Java client has hsynced, while datanodes are away. Needs root."""
 
 import contextlib
+import signal
 import time
 
 import pytest
@@ -76,6 +77,20 @@ def test_a_recovery_fences_the_writer_of_a_closing_container(clusters, note):
     cluster.until("the lease is recovered", lambda: not cluster.admin.attempt(*RECOVER, f"ofs://{cluster.om}{file.PATH}").returncode)
     with contextlib.suppress(RuntimeError):
         file.append(1000)
+    note(file.verify())
+
+
+def test_a_hung_datanode_fails_no_recovery_in_a_closed_container(clusters, note):
+    cluster, file = hsynced_file(clusters, {"ozone.scm.close.container.wait.duration": "2s"})
+    file.append(1000)
+    file.append(2000)
+    file.kill()
+    cluster.close_containers()
+    cluster.processes["dn2"].child.send_signal(signal.SIGSTOP)
+    try:
+        cluster.admin.run(*RECOVER, f"ofs://{cluster.om}{file.PATH}")
+    finally:
+        cluster.processes["dn2"].child.send_signal(signal.SIGCONT)
     note(file.verify())
 
 

@@ -156,7 +156,7 @@ impl OzoneClient {
 
     /// Finalizes a block and returns its length. Replicas of an open pipeline may lag behind its
     /// Raft log, so they are queried directly only if the pipeline is closed or rejects the
-    /// command.
+    /// command. A majority of them includes one with all acknowledged data.
     async fn final_length(&self, block: &KeyLocation) -> Result<Option<BlockLength>, BlockError> {
         let is_open = block
             .pipeline
@@ -166,7 +166,7 @@ impl OzoneClient {
         match finalize_in_pipeline(&self.blocks, &location).await {
             Err(error) if !is_open || matches!(error, BlockError::Refused { .. }) => {
                 tracing::debug!(%error, block = %location.block, "failed to finalize a block");
-                longest_replica(&self.blocks, &location, Replicas::All).await
+                longest_replica(&self.blocks, &location, Replicas::Majority).await
             }
             finalized => finalized,
         }
