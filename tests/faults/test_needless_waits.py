@@ -11,7 +11,7 @@ import pytest
 
 from tests.faults.small_disks import MB, of_datanodes, small_disks
 from tests.harness.clusters import Clusters
-from tests.harness.deployed import GATEWAY, deployed, machine_of
+from tests.harness.deployed import GATEWAY, MACHINES, deployed, machine_of
 from tests.harness.machines import BUCKET
 from tests.harness.operated import seconds_of
 from tests.harness.ozonide_hdfs import HSYNC
@@ -45,6 +45,20 @@ def test_a_writer_leaves_a_pipeline_whose_leader_it_does_not_trust(clusters: Clu
     seconds = [seconds_of(lambda: cluster.admin.run("sh", "key", "put", f"{BUCKET}/key", source)) for _ in range(6)]
     cluster.network.write_hosts()
     assert max(seconds) < 3, seconds
+
+
+def test_daemons_and_gateways_keep_their_peers_while_no_name_resolves(clusters: Clusters) -> None:
+    """The outage outlasts the time after which a datanode is dead."""
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.add_gateway(secure=False)
+    cluster.network.write_hosts(without=MACHINES)
+    seconds = []
+    for _ in range(11):
+        time.sleep(60)
+        seconds.append(seconds_of(lambda: cluster.objects.put_s3(200_000)))
+    cluster.network.write_hosts()
+    assert max(seconds) < 1, seconds
+    assert not cluster.admin.pipelines("CLOSED")
 
 
 def test_scm_does_not_keep_choosing_a_failing_disk_for_pipelines(clusters: Clusters) -> None:

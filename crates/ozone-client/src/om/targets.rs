@@ -1,20 +1,17 @@
 //! Determines the Ozone Manager addresses from a URI or from the configuration.
 
-use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use hadoop_rpc::client::CallError;
 use hdds_client::addresses::{self, HostPort, OM_PORT};
+use hdds_client::resolver::Resolver;
 use om_proto::gateways::Member;
 use ozone_config::Configuration;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use crate::ClientError;
 
-/// An OM that returns with another IP address is found after this time.
-const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
 const MEMBERS_MAX: usize = 64;
 
 /// Selects the Ozone Managers that a client connects to.
@@ -66,6 +63,13 @@ impl OmTarget {
         self.rpc.host.parse::<IpAddr>().is_err()
     }
 
+    pub(super) async fn address(&self, resolver: &Resolver) -> Result<SocketAddr, CallError> {
+        resolver.resolve(&self.rpc).await.map_err(|error| CallError::Connection {
+            address: SocketAddr::from(([0, 0, 0, 0], self.rpc.port)),
+            message: format!("{}: {error}", self.rpc),
+        })
+    }
+
     fn lone(rpc: HostPort) -> Self {
         Self { node: rpc.to_string(), rpc }
     }
@@ -94,27 +98,6 @@ impl Members {
             all.splice(at..known.len().min(at + 1), [OmTarget::new(&member.node, rpc)]);
             *known = all.into();
         }
-    }
-}
-
-/// The recent results of name lookups, each of which takes a thread and may take a DNS query.
-#[derive(Default)]
-pub(super) struct Addresses(Mutex<HashMap<String, (SocketAddr, Instant)>>);
-
-impl Addresses {
-    pub async fn of(&self, target: &OmTarget) -> Result<SocketAddr, CallError> {
-        let OmTarget { node, rpc } = target;
-        if let Some((address, at)) = self.0.lock().get(node)
-            && at.elapsed() < ADDRESS_LIFETIME
-        {
-            return Ok(*address);
-        }
-        let address = rpc.resolve().await.map_err(|error| CallError::Connection {
-            address: SocketAddr::from(([0, 0, 0, 0], rpc.port)),
-            message: format!("{rpc}: {error}"),
-        })?;
-        self.0.lock().insert(node.clone(), (address, Instant::now()));
-        Ok(address)
     }
 }
 
