@@ -197,3 +197,27 @@ def test_decommissioning_ends_though_a_writer_never_returns(clusters, note):
     is_replicated = lambda: not any("UNDER_REPLICATED" in state or "MISSING" in state for state in cluster.admin.report()[1])  # noqa: E731
     cluster.until("no container is under-replicated", is_replicated, cluster.admin.report)
     note(objects.verify())
+
+
+@pytest.mark.virtual
+def test_the_replay_for_a_corrupt_replica_fails_no_pipeline(clusters, note):
+    """A closed replica is found corrupt while its pipeline lives on. Its datanode then crashes, and replays the entries that wrote it."""
+    cluster = machines(clusters, on_images=False)
+    cluster.begin()
+    objects = Objects(cluster)
+    objects.put([100, 70_000, 5 << 20])
+    cluster.close_containers()
+    pipelines = cluster.admin.pipelines("OPEN")
+    block = max((cluster.root / "data/dn1").rglob("chunks/*.block"), key=lambda file: file.stat().st_size)
+    with block.open("r+b") as file:
+        file.write(b"corrupt")
+    cluster.expect_errors(*(f"^dn1: .*{error}" for error in logs.CORRUPT_BLOCK))
+    # Without its peers, nothing repairs the replica before the crash.
+    cluster.down("dn2", "dn3")
+    cluster.admin.attempt("admin", "container", "scan", block.parents[1].name)
+    cluster.until("the replica is found corrupt", lambda: "to=UNHEALTHY" in cluster.log("dn1"))
+    cluster.crash("dn1")
+    cluster.up("dn1", "dn2", "dn3")
+    time.sleep(60)
+    assert pipelines.keys() <= cluster.admin.pipelines("OPEN").keys()
+    note(objects.verify())

@@ -160,6 +160,12 @@ impl ContainerStateMachine {
         replies: &mut Replies,
     ) {
         let block = written_block(&request);
+        if self.is_needless(&request, index) {
+            block.into_iter().for_each(|block| self.first_chunks.release(block, index));
+            let error = StoreError::new(Code::ClosedContainerIo, "the replica is UNHEALTHY");
+            let response = reply::error_response(&request, &error);
+            return replies.set(at, self.to_outcome(&request, response));
+        }
         // A block that is written again must find the row that says where it was packed.
         if replies.puts.iter().any(|it| it.put.eof && Some(it.block()) == block) {
             self.commit(replies);
@@ -189,6 +195,23 @@ impl ContainerStateMachine {
                 replies.set(at, self.to_outcome(&request, response));
             }
         }
+    }
+
+    /// Whether an entry has nothing to add to an UNHEALTHY replica. A restart replays the entries that the replica had applied
+    /// before it was found corrupt, and their rejection would fail the pipeline with all its healthy containers.
+    fn is_needless(&self, request: &Request, index: u64) -> bool {
+        let found = self.dispatcher.store.get(ContainerId(request.container_id.cast_unsigned()));
+        found.is_some_and(|container| {
+            container.state() == ReplicaState::Unhealthy
+                && !container.accepts_writes()
+                && container.doubt().is_none()
+                && self.dispatcher.is_own(&container)
+                && match request.cmd_type() {
+                    Type::CloseContainer => true,
+                    Type::DeleteContainer => false,
+                    _ => index <= container.bcsid(),
+                }
+        })
     }
 
     fn check_not_behind(&self, request: &Request) -> Result<(), StoreError> {
