@@ -72,6 +72,16 @@ def test_a_partition_excuses_only_a_timeout():
         latency.judge("PUT", time.monotonic() - 2, 1, Failed())
 
 
+def test_a_client_may_give_up_at_once_only_while_a_fault_lasts():
+    latency = Latency()
+    latency.disturbances += [Disturbance("hold", 0), blackout := Disturbance("blackout", OUTAGE)]
+    latency.check_patience("hsync", time.monotonic(), Failed())
+    blackout.ended = time.monotonic() - 20
+    latency.check_patience("hsync", time.monotonic() - 15, Failed())
+    with pytest.raises(Violation, match="gives up"):
+        latency.check_patience("hsync", time.monotonic(), Failed())
+
+
 def test_a_lasting_delay_does_not_prolong_an_outage():
     latency, now = Latency(), time.monotonic()
     latency.disturbances += [Disturbance("slow syncs", 12), crash := Disturbance("crash", OUTAGE, ["m1"], recovery=16, ended=now - 20)]

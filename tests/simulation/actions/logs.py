@@ -171,6 +171,8 @@ class Logs(Feature):
         except Failed as failure:
             if self.systems.had_spare_gateway(began):
                 raise Violation("time: a writer fails with one of two gateways", f"{what}: {failure}") from None
+            if isinstance(stream.client, Ofs):
+                self.run.latency.check_patience(what, began, failure)
             self.run.log(f"{what} has failed: {failure}")
             log.is_in_doubt = True
             return False

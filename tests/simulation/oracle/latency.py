@@ -89,6 +89,12 @@ class Latency:
         has_waited = time.monotonic() - began >= TIMEOUT_SECONDS_MIN
         return any(it.stall == OUTAGE and (has_waited or not it.only_delays) for it in self.since(began)) or self._lacks_spare(began)
 
+    def check_patience(self, what: str, began: float, failure: Exception) -> None:
+        """For a client that retries. Once the faults have ended, it may fail only if it has waited for the recovery in vain."""
+        met = [it for it in self.since(began) if it.stall]
+        if time.monotonic() - began < UNDISTURBED_SECONDS_MAX and all(it.ended <= began for it in met):
+            raise Violation("time: a client gives up at once", f"{what}, after {', '.join(it.what for it in met) or 'no fault'}: {failure}")
+
     def judge(self, what: str, began: float, limit: Limit, failure: Exception | None) -> None:
         now, met = time.monotonic(), self.since(began)
         during = ", ".join(it.what for it in met) or "no fault"
