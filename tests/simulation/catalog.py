@@ -78,6 +78,9 @@ class Feature:
     def meet_disturbance(self) -> None:
         """When a fault or a procedure is about to begin, in its thread. It must not wait."""
 
+    def settle(self) -> None:
+        """When the cluster has recovered from a fault. It waits for what has to follow from that, which the next fault could hide."""
+
     def roll_back(self, since: float) -> None:
         """A restore has begun another history. What was acknowledged from this `time.monotonic()` on may be lost."""
 

@@ -93,6 +93,8 @@ class Execution:
         ending.check_daemons(self.run)
         if follows_fault:
             ending.check_readiness(self.run)
+            for feature in self.run.features.values():
+                feature.settle()
 
     def join(self, thread: threading.Thread) -> None:
         thread.join(STEP_SECONDS_MAX)

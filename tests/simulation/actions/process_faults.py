@@ -9,11 +9,13 @@ from tests.lockstep.disk import SYNC_SECONDS
 from tests.simulation.catalog import action
 from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
-from tests.simulation.oracle.latency import OUTAGE
+from tests.simulation.oracle.latency import OUTAGE, Disturbance
 from tests.simulation.outcomes import Inapplicable
 
 # Together they outlast each timer of a leader, while one interval is shorter than most.
 FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
+# Of the faults, in the seeds that have coincidences.
+COINCIDENCE_SHARE = 0.8
 # Disks are busy for so long after a boot, which prolongs each stage of a start until requests meet it.
 BOOT_SECONDS, BOOT_SYNC_SECONDS = 6, 0.08
 
@@ -64,6 +66,40 @@ class Failovers(Fault):
                 time.sleep(choice.uniform(1, 5))
                 self.start_again([leader], choice)
             time.sleep(interval * choice.uniform(0.8, 1.1))
+
+
+class Coincidences(Fault):
+    """The SCM leader hangs as another fault begins, so that whatever the datanodes report of that fault reaches no leader."""
+
+    NAME, CHANCE, NEEDS = "coincidences", 0.3, ("truth",)
+    PREFERS = ("disks",)
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.is_ha
+
+    def configure(self) -> None:
+        self.choice = random.Random(f"{self.run.plan.schedule} {self.NAME}")
+
+    def meet_disturbance(self) -> None:
+        met = self.run.latency.since(time.monotonic())
+        # A hung member could not outvote a wrong clock.
+        if len(met) == 1 and met[0].kind not in ("procedure", "clock") and met[0].machines and self.choice.random() < COINCIDENCE_SHARE:
+            self.run.spawn("coincidence", lambda: self.hang_leader(met[0]))
+
+    def hang_leader(self, fault: Disturbance) -> None:
+        leaders = [it for it in self.run.leaders if it in self.site.scms and it in self.site.processes]
+        # The fault of a disk leaves its machine's processes alone, so one of them can hang too.
+        if fault.kind == "disk" and (sharing := [it for it in leaders if machine_of(it) in fault.machines]):
+            name = sharing[0]
+            hang = self.run.disturbance(f"hang of the leader ({name})", self.stall_without([name]), fault.machines, fault.recovery, "hang")
+        else:
+            hang = self.hitting("hang of the leader", [name := self.choose_daemon(self.choice, leaders or self.site.scms)], kind="hang")
+        with hang as disturbance:
+            disturbance.daemons, child = [name], self.site.processes[name].child
+            child.send_signal(signal.SIGSTOP)
+            time.sleep(self.choice.uniform(1, 4))
+            child.send_signal(signal.SIGCONT)
 
 
 class Hangs(Fault):

@@ -130,11 +130,14 @@ class Truth(Feature):
     def roll_back(self, since: float) -> None:
         self.quota.roll_back(since)
 
-    def verify(self) -> None:
+    def settle(self) -> None:
         self.closings.check()
         while self.closings.seen[STAYS_OPEN]:
             time.sleep(DISTURBED_SECONDS)
             self.closings.check()
+
+    def verify(self) -> None:
+        self.settle()
         if self.await_clean_status().get("archive"):
             try:
                 self.site.on("om1", "admin", "archive", "test")
