@@ -25,10 +25,17 @@ class Clocks(Fault):
         if self.is_one_wrong:
             raise Inapplicable
         self.expect_errors(self.neighbors(name), ["SCM issued an invalid certificate: .* compare its clock"])
-        with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0, kind="clock"):
+        with self.hitting("wrong clock", self.neighbors(name), None if self.site.key_file.exists() else 0, kind="clock"):
             self.is_one_wrong = True
-            self.site.network.shift_clock(machine_of(name), error)
-            is_outvoted = self.site.layout.is_ha and not self.run.plan.faults_overlap
-            self.hold(self.neighbors(name) if is_outvoted else [], max(duration(choice), choice.choice([0, 70])), NOTICE_SECONDS)
-            self.site.network.shift_clock(machine_of(name), -error)
+            self.hold_error(choice, name, error)
+            # A clock that is behind and one that is ahead endanger different data, and few seeds have a second turn for this fault.
+            if self.site.layout.is_ha:
+                self.hold_error(choice, name, max(ERRORS_IN_SECONDS) * (1 if error < 0 else -1))
             self.is_one_wrong = False
+
+    def hold_error(self, choice: random.Random, name: str, error: int) -> None:
+        self.run.log(f"the clock of {machine_of(name)} is off by {error} s")
+        self.site.network.shift_clock(machine_of(name), error)
+        is_outvoted = self.site.layout.is_ha and not self.run.plan.faults_overlap
+        self.hold(self.neighbors(name) if is_outvoted else [], max(duration(choice), choice.choice([0, 70])), NOTICE_SECONDS)
+        self.site.network.shift_clock(machine_of(name), -error)
