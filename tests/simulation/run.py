@@ -23,6 +23,8 @@ from tests.simulation.site import Site
 F = TypeVar("F", bound=Feature)
 # What a datanode logs once it has reached SCM, how often its log is read for that, and for how long.
 SERVING, SERVING_POLL_SECONDS, SERVING_SECONDS_MAX = b"is serving requests", 0.02, 20
+# Until the last reply of a killed daemon has reached its client, also through a gateway.
+LAST_REPLY_SECONDS = 0.1
 
 
 class Run:
@@ -182,6 +184,7 @@ class Run:
 
     def roll_back(self, since: float) -> None:
         """A procedure calls this when the old OMs are gone, and before the restored ones serve."""
+        time.sleep(LAST_REPLY_SECONDS)
         self.roll_backs += 1
         for feature in self.features.values():
             feature.roll_back(since)

@@ -304,7 +304,7 @@ class Files(Feature):
             bucket.check(lambda: client.listing(bucket.path(path)), (tree.listing, path), is_read=True)
 
     def roll_back(self, since: float) -> None:
-        active = [it for it in self.buckets if not it.is_retired and it.restored < 0]
+        active = [it for it in self.buckets if not it.is_retired and it.restored < since]
         for bucket in self.buckets:
             bucket.roll_back(since)
             bucket.is_retired = True
