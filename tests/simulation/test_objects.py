@@ -28,6 +28,15 @@ def two_versions(retention: Retention, noncurrent_seconds: float) -> Versions:
     return key
 
 
+def test_a_copy_that_waits_through_a_restore_may_have_the_restored_source() -> None:
+    source, target = Key("bucket", "source"), Key("bucket", "target")
+    put(source, 10)
+    restored = time.monotonic()
+    put(source, 20)
+    target.copy_from(source, lambda: source.roll_back(restored) or True)
+    target.check_read(time.monotonic(), content(10))
+
+
 def test_a_copy_has_only_what_its_source_had_meanwhile() -> None:
     source, target = Key("bucket", "source"), Key("bucket", "target")
     put(source, 10)

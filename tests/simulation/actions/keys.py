@@ -126,7 +126,9 @@ class Keys(Feature):
         time.sleep(choice.uniform(0, STAGGER_SECONDS_MAX))
         group, content = self.group(bucket), choice.randbytes(next(self.lengths))
         name, other = choice.sample(group.names, 2)
-        changes = [(group.put, name, content), (group.create, name, content), (group.delete, name, other), (group.rename, name, other)]
+        # S3 promises no atomic batch, and a bucket with directories deletes key by key.
+        batch = [name, other] if BUCKETS[bucket] == "obs" else [name]
+        changes = [(group.put, name, content), (group.create, name, content), (group.delete, *batch), (group.rename, name, other)]
         method, *arguments = choice.choice([*changes, (group.get, name), (group.list,)])
         with self.through(choice.choice(GATEWAYS)) as s3:
             method(s3, *arguments)

@@ -76,6 +76,12 @@ class Key(History[int | None]):
         with super().writing(value) as write:
             yield write
 
+    def roll_back(self, since: float) -> None:
+        """A copy that waits through the restore reads its source in the new history."""
+        super().roll_back(since)
+        for size in self.possible(time.monotonic()):
+            self._announce(size)
+
     def copy_from(self, source: "Key", request: Callable[[], bool]) -> bool:
         """`request` returns whether it has copied. It may take any object that the source has meanwhile."""
         began = time.monotonic()
