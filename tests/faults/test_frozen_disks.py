@@ -1,7 +1,9 @@
 """Disks freeze or disappear, and the cluster goes on without a restart. Needs root."""
 
 import contextlib
+import http.client
 import json
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -11,10 +13,13 @@ from tests.faults.small_disks import MANAGERS, MB, MIXED, SmallDisks, of_datanod
 from tests.harness import logs
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import seconds_of
+from tests.harness.ports import listens
+from tests.simulation.layouts import ONE_DATANODE
 
 pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
 WRITE_SECONDS_MAX = 2
+HTTPFS = "127.0.0.1:14000"
 
 
 def pipeline_leader(cluster: SmallDisks) -> str:
@@ -48,6 +53,25 @@ def test_leaders_with_frozen_disks_are_replaced(clusters, note):
             slowest[name] = round(cluster.slowest_write([MB, MB], 10), 1)
             assert name not in cluster.leaders(), f"{name} still leads"
     note(f"the slowest writes in seconds: {slowest}; {cluster.verify()}")
+
+
+def test_a_replaced_leader_rejects_nothing_by_its_stale_namespace(clusters):
+    """A gateway still takes the OM with the frozen disk for the leader, and creates a file where the new leader has deleted a directory."""
+    cluster = small_disks(clusters, MANAGERS, 256 * MB, ha=True)
+    cluster.serve()
+    gateway = cluster.spawn("httpfs", "--config", cluster.conf, "httpfs")
+    cluster.wait_for("HttpFS", lambda: listens(HTTPFS), gateway)
+
+    def put(query: str) -> tuple[int, bytes]:
+        with contextlib.closing(http.client.HTTPConnection(HTTPFS, timeout=30)) as connection:
+            connection.request("PUT", f"/webhdfs/v1/s3v/tree/path?{query}&user.name=root", b"", {"Content-Type": "application/octet-stream"})
+            return (response := connection.getresponse()).status, response.read()
+
+    assert put("op=MKDIRS")[0] == 200
+    with frozen(cluster, next(name for name in cluster.leaders() if name.startswith("om"))):
+        cluster.admin.run("fs", "-rmdir", f"ofs://{cluster.om}/s3v/tree/path")
+        status, body = put("op=CREATE&data=true")
+    assert status == 201, body
 
 
 @pytest.mark.parametrize(
@@ -91,3 +115,22 @@ def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
             cluster.until("status reports it", lambda: not cluster.put(4 * MB) and "no writable pipeline for" in cluster.problems(), cluster.problems)
     cluster.until("writes resume", lambda: cluster.put(4 * MB), cluster.describe)
     note(f"the slowest write took {noticing:.1f} s, and later {later:.1f} s; {cluster.verify()}")
+
+
+def test_writes_resume_soon_after_the_only_disk_was_frozen(clusters, note):
+    """The pipeline is closed meanwhile, so no write is left that could show that the disk has recovered."""
+    cluster = small_disks(clusters, ["dn1"], 4096 * MB, 1, ONE_DATANODE)
+    cluster.start_new(1)
+    cluster.objects.start_gateway()
+    assert cluster.put(1000, seconds=30)
+    # That quick write leaves the average that the datanode reports.
+    time.sleep(70)
+    cluster.expect_errors(*(f"^dn1: .*{error}" for error in logs.VOLUME_FAILED))
+    with frozen(cluster, "dn1"):
+        assert not cluster.put(1000)
+        for pipeline in cluster.admin.pipelines("OPEN"):
+            cluster.admin.run("admin", "pipeline", "close", pipeline)
+        time.sleep(250)
+    time.sleep(15)
+    assert cluster.put(1000), cluster.describe()
+    note(cluster.verify())

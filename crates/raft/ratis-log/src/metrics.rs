@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 
 /// How long the average duration of rounds is reused while there is no new round.
 const AVERAGE_AGE_MAX: Duration = Duration::from_secs(1);
+/// A disk whose rounds take this long gets no pipeline, and so no round that could show its recovery. Its average is
+/// therefore forgotten when it has been idle for as long.
+const STALL: Duration = Duration::from_secs(5);
 
 /// The metrics of one disk's log writer. They cover all groups on the disk, which share its write
 /// rounds.
@@ -27,6 +30,8 @@ pub struct DiskMetrics {
     held: Counter,
     /// When the current write round began; `None` between rounds.
     begun: Mutex<Option<Instant>>,
+    /// When the last write round ended.
+    ended: Mutex<Option<Instant>>,
     /// The workload is sampled many times a second, and summarizing a timer is expensive.
     summarized: Mutex<Option<RoundSummary>>,
 }
@@ -71,6 +76,7 @@ impl DiskMetrics {
 
     /// Records the duration and counts of the write round that has just ended.
     pub(crate) fn round(&self, operations: usize, appends: usize, bytes: usize) {
+        *self.ended.lock() = Some(Instant::now());
         let begun = self.begun.lock().take();
         self.round.took(begun.map_or(Duration::ZERO, |begun| begun.elapsed()));
         self.operations.record(operations as u64);
@@ -82,7 +88,9 @@ impl DiskMetrics {
         let begun = *self.begun.lock();
         let under_way = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
         let rounds = self.round_summary();
-        let delay = rounds.average.max(under_way);
+        let is_outdated =
+            rounds.average >= STALL && self.ended.lock().is_some_and(|at| at.elapsed() >= STALL);
+        let delay = if is_outdated { under_way } else { rounds.average.max(under_way) };
         let held = Duration::from_micros(self.held.get());
         Workload { worked: rounds.sum + under_way + held, delay, under_way }
     }
