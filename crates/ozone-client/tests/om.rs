@@ -12,6 +12,8 @@ mod fake;
 mod listings;
 #[path = "om/old_servers.rs"]
 mod old_servers;
+#[path = "om/renames.rs"]
+mod renames;
 #[path = "om/restores.rs"]
 mod restores;
 #[path = "om/silence.rs"]

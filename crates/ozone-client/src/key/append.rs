@@ -1,10 +1,13 @@
 //! Appending to a closed file and renaming over an existing one. Only Ozonide's Ozone Manager supports them.
 
-use om_proto::KeyArgs;
 use om_proto::extended::{Append, Extended, Move};
+use om_proto::{KeyArgs, Status};
 
 use super::{KeyWriter, key_args};
 use crate::{ClientError, OzoneClient, names};
+
+/// How often a rename with overwrite is repeated because its target has just appeared.
+const MOVE_RETRIES_MAX: usize = 5;
 
 impl OzoneClient {
     /// Opens a closed, replicated file of a FILE_SYSTEM_OPTIMIZED bucket for writing at its end, and returns its length too.
@@ -47,7 +50,16 @@ impl OzoneClient {
         names::check_volume(volume)?;
         names::check_bucket(bucket)?;
         names::check_new_key(to)?;
-        let request = Extended::Move(Move::new(volume, bucket, (from, to), overwrite));
-        self.om.submit(request.into_request()).await.map(drop)
+        let mut retries = if overwrite && from != to { MOVE_RETRIES_MAX } else { 0 };
+        loop {
+            let request = Extended::Move(Move::new(volume, bucket, (from, to), overwrite));
+            match self.om.submit(request.into_request()).await {
+                // The Ozone Manager replaces only a target whose permissions it has checked before logging the request.
+                Err(error) if retries > 0 && error.status() == Some(Status::KeyAlreadyExists) => {
+                    retries -= 1;
+                }
+                moved => return moved.map(drop),
+            }
+        }
     }
 }
