@@ -317,7 +317,8 @@ impl KeyReader {
         }
         let has_failed =
             |node: &Node| failed.iter().any(|it| (&it.uuid, &it.ip) == (&node.uuid, &node.ip));
-        if is_first && self.next_replicas().iter().all(has_failed) {
+        // The same datanodes accept a new token at once.
+        if is_first && !error.is_token_refused() && self.next_replicas().iter().all(has_failed) {
             tokio::time::sleep(self.client.settings.read_retry_interval).await;
         }
         Ok(())
