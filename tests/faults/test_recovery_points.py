@@ -7,7 +7,7 @@ import time
 import pytest
 
 from tests.faults.test_archive import moment
-from tests.harness.archives import await_complete
+from tests.harness.archives import LOSS_SECONDS, await_complete, new_key
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.operated import SECURE
@@ -159,6 +159,49 @@ def test_freeing_the_retained_data_needs_consent_and_spares_protected_backups(cl
     cluster.admin.run("admin", "recovery", "test", backup)
     scripted = cluster.admin.attempt("admin", "recovery", "unprotect", "--all")
     assert scripted.stdout == "Dropped all protections\n" and str(backup) in scripted.stderr, scripted
+
+
+@pytest.mark.parametrize("absent", ["datanodes", "key"])
+def test_states_that_cannot_be_read_now_do_not_expire_without_consent(clusters: Clusters, absent: str) -> None:
+    cluster = restorable(clusters, settings={RETENTION: "24h"} | new_key(clusters.root))
+    await_complete(cluster)
+    keys, earlier = {"key": cluster.put("key", 1_000)}, moment()
+    time.sleep(LOSS_SECONDS)
+    cluster.delete("key")
+    before, key_file = moment(), clusters.root / "archive.keys"
+    if absent == "key":
+        cluster.await_archive()
+        lines = key_file.read_text()
+        key_file.unlink()
+        restart(cluster, new_key(clusters.root, "other"))
+        key_file.write_text(key_file.read_text() + lines)
+    cluster.down(*(stopped := cluster.datanodes if absent == "datanodes" else []))
+    asked = cluster.admin.attempt("admin", "recovery", "expire", "--before", before)
+    cluster.up(*stopped)
+    assert asked.returncode and "--force" in asked.stderr, asked
+    cluster.await_registration(*stopped)
+    restore(cluster, "--at", earlier)
+    cluster.verify(keys)
+
+
+def test_forgetting_the_newest_backup_needs_consent(clusters: Clusters) -> None:
+    """Without a protection or a retention time, it still keeps the old blocks of converted keys."""
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    backup = cluster.back_up("backup")
+    asked = cluster.admin.attempt("admin", "recovery", "expire", "--before", "now", "--backups")
+    assert asked.returncode and str(backup) in asked.stdout, asked
+    assert str(backup) in cluster.admin.run("admin", "recovery", "status")
+
+
+def test_a_release_that_cannot_check_the_archive_names_no_history_and_keeps_the_data(clusters: Clusters) -> None:
+    cluster = restorable(clusters)
+    await_complete(cluster)
+    cluster.repair("om1", "restore")
+    cluster.down(*cluster.datanodes)
+    warned = cluster.admin.attempt("admin", "recovery", "release", seconds=200).stderr
+    cluster.up(*cluster.datanodes)
+    assert "Failed to check" in warned and "all data that exists now stays" in warned and "That history" not in warned, warned
+    assert "are kept for an abandoned history" in cluster.admin.run("admin", "recovery", "status")
 
 
 def test_a_shorter_retention_time_leaves_the_earlier_states_their_time(clusters: Clusters) -> None:

@@ -1,15 +1,18 @@
 """The retention time, holds and expiry (docs/recover/retention.md), and restores to the times that `status` offers."""
 
+import contextlib
 import datetime
 import math
 import random
 import time
+from collections.abc import Iterator
 
 from tests.harness import archives
 from tests.simulation.actions.restores import FREEING_SECONDS, WINDOW, Restores
 from tests.simulation.catalog import action
 from tests.simulation.clients.admin import Json
 from tests.simulation.layouts import Layout
+from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.oracle.offered import Moment, Offers
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import Procedure
@@ -146,13 +149,22 @@ class RecoveryPoints(Procedure):
         self.change_keys(choice)
         before = choice.choice(self.offers.moments).time + 1
         is_loss = any(it.time < before and it.time + it.retention > time.time() + RESTORE_SECONDS for it in self.offers.among(self.look()))
-        printed = self.admin("recovery", "expire", "--before", text(before), refusal="--force")
-        if is_loss and not ("gives up the states" in printed and "--force" in printed):
+        with self.hiding_archive() if choice.random() < 0.3 else contextlib.nullcontext():
+            printed = self.admin("recovery", "expire", "--before", text(before), refusal="--force")
+        if is_loss and not ("This gives up the" in printed and "--force" in printed):
             raise Violation("truth: a recovery point is given up without consent", printed)
         self.look()
         self.offers.give_up(before)
         self.admin("recovery", "expire", "--before", text(before), "--force")
         self.look()
+
+    @contextlib.contextmanager
+    def hiding_archive(self) -> Iterator[None]:
+        with self.run.disturbance("stop of all datanodes", OUTAGE):
+            self.stop(*self.site.datanodes)
+            yield
+            self.site.up(*self.site.datanodes)
+            self.await_ready(*self.site.datanodes)
 
     @action(covers=["admin recovery test", "admin recovery status"])
     def test(self, choice: random.Random) -> None:

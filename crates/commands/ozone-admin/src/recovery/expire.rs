@@ -109,14 +109,17 @@ fn losses(
             .kept
             .iter()
             .flat_map(|it| it.spans.iter().map(|span| span.from_ms).chain([it.since_ms]));
-        if let Some(kept_ms) = kept.min().filter(|ms| *ms < before_ms.min(present.now_ms))
-            && newest_backups(&present.state).any(|(_, it)| it.taken_ms >= kept_ms)
-        {
-            lost.push(format!(
-                "the deleted data of any backup without a protection from {} to {}",
-                time(kept_ms),
-                time(before_ms)
-            ));
+        if let Some(kept_ms) = kept.min().filter(|ms| *ms < before_ms.min(present.now_ms)) {
+            let times = format!("from {} to {}", time(kept_ms), time(before_ms));
+            // A listing lacks the states whose datanodes or key are absent, but SCM keeps their data too.
+            if lost.is_empty() {
+                lost.push(format!(
+                    "the data that was deleted {times}, and any state of the archive that needs it but cannot be read now"
+                ));
+            }
+            if newest_backups(&present.state).any(|(_, it)| it.taken_ms >= kept_ms) {
+                lost.push(format!("the deleted data of any backup without a protection {times}"));
+            }
         }
     }
     let backups = present.state.protections.iter().filter(|it| it.is_backup());
@@ -124,6 +127,15 @@ fn losses(
         backups.filter(|it| preview.state.protections.iter().all(|kept| kept.id != it.id));
     lost.extend(dropped.map(|it| {
         format!("the deleted data of the backup of {} in {}", time(it.since_ms), it.directory)
+    }));
+    let is_remembered = |service| newest_backups(&preview.state).any(|(id, _)| id == service);
+    let forgotten = newest_backups(&present.state).filter(|(service, _)| !is_remembered(*service));
+    lost.extend(forgotten.map(|(_, it)| {
+        let taken = time(it.taken_ms);
+        format!(
+            "the old blocks of any key converted since the backup of {taken} in {}",
+            it.directory
+        )
     }));
     lost.into_iter().map(|what| format!("This gives up {what}")).collect()
 }

@@ -55,23 +55,22 @@ fn consequences(
 ) -> (Keep, Vec<String>) {
     let is_restored = held.state.holds.iter().any(|hold| hold.epoch.is_some());
     let kept_since_ms = points.as_ref().ok().and_then(|it| it.kept_since_ms);
-    let newer = match &points {
-        Ok(points) => (points.histories.iter().find(|it| it.is_abandoned)).map(|it| {
-            format!(
-                "The archive has a history that a restore has abandoned, with changes up to {}",
-                time(it.end_ms)
-            )
+    let until = time(held.now_ms.saturating_add(ABANDONED_HISTORY_MS));
+    let notes = match &points {
+        Ok(points) => points.histories.iter().find(|it| it.is_abandoned).map(|it| {
+            let end = time(it.end_ms);
+            vec![
+                format!("The archive has a history that a restore has abandoned, with changes up to {end}"),
+                format!("That history stays until {until}. To return to it, stop the Ozone Managers and run `ozone repair restore --dry-run`"),
+            ]
         }),
-        Err(error) => Some(format!(
-            "Failed to check whether the archive has a newer state than the restored one: {error}"
-        )),
+        Err(error) => Some(vec![
+            format!("Failed to check whether the archive has a newer state than the restored one: {error}"),
+            format!("In case it has one, all data that exists now stays until {until}. Check with `ozone admin recovery status` later"),
+        ]),
     };
-    if let Some(newer) = newer.filter(|_| is_restored) {
-        let stays = format!(
-            "That history stays until {}. To return to it, stop the Ozone Managers and run `ozone repair restore --dry-run`",
-            time(held.now_ms.saturating_add(ABANDONED_HISTORY_MS))
-        );
-        return (Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms }, vec![newer, stays]);
+    if let Some(notes) = notes.filter(|_| is_restored) {
+        return (Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms }, notes);
     }
     // A hold after a restore is a step of that procedure. One on request was meant to keep these states.
     let requested =
