@@ -131,6 +131,19 @@ def test_an_overwrite_by_another_user_revokes_nothing_and_the_right_none_does(cl
     cluster.verify(keys)
 
 
+def test_the_first_acl_of_a_prefix_stays(clusters):
+    """Without one, a prefix denies nobody."""
+    cluster = restorable(clusters, settings=RETENTION)
+    await_complete(cluster)
+    earlier = moment()
+    time.sleep(LOSS_SECONDS)
+    cluster.admin.run("sh", "prefix", "setacl", "-a", "user:alice:r", prefix := f"{BUCKET}/dir/")
+    acl = cluster.admin.run("sh", "prefix", "getacl", prefix)
+    cluster.await_archive()
+    cluster.repair("om1", "restore", "--at", earlier)
+    assert "alice" in acl and cluster.admin.run("sh", "prefix", "getacl", prefix) == acl
+
+
 def test_a_version_that_was_made_private_when_it_was_noncurrent_stays_private(clusters):
     cluster = restorable(clusters, settings=RETENTION)
     await_complete(cluster)

@@ -104,9 +104,13 @@ class Grants:
             self.run.ozone("fs", "-touchz", self.path)
         command, acl = choice.choice([("removeacl", "user:revoked:r"), ("addacl", "user:revoked:n"), ("setacl", "user:kept:r")])
         self.run.ozone("sh", "key", command, "-a", acl, path)
+        # A prefix denies nobody until it has an ACL.
+        self.run.ozone("sh", "prefix", "setacl", "-a", "user:kept:r", f"{self.path}-prefix/")
 
     def check(self, when: str) -> None:
         entries = json.loads(self.run.ozone("sh", "key", "getacl", self.path))
         readers = {it["name"] for it in entries if it["aclList"] == ["READ"]}
         if readers != ({"kept"} if self.is_revoked else {"kept", "revoked"}):
             raise Violation("access: a restore has other rights than those that were not revoked", f"{when}: {self.path}: {entries}")
+        if self.is_revoked and b"kept" not in self.run.ozone("sh", "prefix", "getacl", f"{self.path}-prefix/"):
+            raise Violation("access: a restore has other rights than those that were not revoked", f"{when}: {self.path}-prefix/ has no ACL")

@@ -252,7 +252,7 @@ pub(super) fn compare(
     }
 }
 
-/// Takes from a row what its `later` value has revoked, and describes that. Only a prefix is revoked by its deletion.
+/// Takes from a row what its `later` value has revoked, and describes that. Only a prefix is revoked by its creation or deletion.
 pub(super) fn restrict(
     ns: &mut Namespace<'_>,
     slot: usize,
@@ -260,7 +260,11 @@ pub(super) fn restrict(
     later: Option<Bytes>,
     epoch: u64,
 ) -> Result<Option<String>, Failure> {
-    let Some(old) = ns.get_bytes(slot, row)? else { return Ok(None) };
+    let Some(old) = ns.get_bytes(slot, row)? else {
+        return later
+            .filter(|_| slot == PREFIX.slot)
+            .map_or(Ok(None), |it| add_prefix(ns, row, it));
+    };
     let Some(later) = later else {
         ns.put_bytes(slot, row.clone(), None);
         return Ok(Some(format!(
@@ -281,6 +285,22 @@ pub(super) fn restrict(
     }
     ns.put_bytes(slot, row.clone(), Some(value));
     Ok(Some(format!("the permissions of {name} were restricted")))
+}
+
+/// A prefix without a row grants everything, so its first ACL restricts it.
+fn add_prefix(
+    ns: &mut Namespace<'_>,
+    row: &Bytes,
+    later: Bytes,
+) -> Result<Option<String>, Failure> {
+    let mut slashes = memchr::memchr_iter(b'/', row);
+    let Some(bucket) = slashes.nth(2).map(|end| &row[..end]) else { return Ok(None) };
+    if ns.get_bytes(BUCKET.slot, bucket)?.is_none() {
+        return Ok(None);
+    }
+    let name = PREFIX.decode(row, later.clone())?.title();
+    ns.put_bytes(PREFIX.slot, row.clone(), Some(later));
+    Ok(Some(format!("{name} was restricted by its first ACL")))
 }
 
 fn move_to_owner(ns: &mut Namespace<'_>, old: &VolumeInfo, owner: &str) -> Result<(), Failure> {

@@ -4,13 +4,13 @@ use hdds_proto::hdds::KeyValue;
 use om_proto::identity::record::Kind;
 use om_proto::identity::{AccessKey, Record};
 use om_proto::inode::property::PERMISSION;
-use om_proto::{BucketInfo, DirectoryInfo, KeyInfo, OzoneAclInfo, UserPolicies};
+use om_proto::{BucketInfo, DirectoryInfo, KeyInfo, OzoneAclInfo, PrefixInfo, UserPolicies};
 use ozone_db::{Durability, MemoryStore};
 use prost::Message;
 
 use super::*;
 use crate::acl;
-use crate::tables::{BUCKET, DIRECTORY, IDENTITY, KEY, Table, USER_POLICY};
+use crate::tables::{BUCKET, DIRECTORY, IDENTITY, KEY, PREFIX, Table, USER_POLICY};
 
 const ROW: &str = "/1/2/2/row";
 const ALLOW: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
@@ -104,6 +104,21 @@ fn the_right_none_revokes_its_entry() {
     let (old, later) = (bucket(&[("eve", 0x80)]), [(ROW, Some(voided(bucket(&[("eve", 0)]))))]);
     assert_eq!(restored(&BUCKET, old.clone(), 0, &[&later]), Some(bucket(&[])));
     assert_eq!(restored(&BUCKET, voided(old.clone()), 0, &[&later]), Some(voided(old)));
+}
+
+#[test]
+fn the_first_acl_of_a_prefix_stays_if_its_bucket_is_restored() {
+    let (store, mut revocations) = (Arc::new(MemoryStore::default()), Revocations::default());
+    store.write(batch(&BUCKET, &[("/v/kept", Some(bucket(&[])))]), Durability::Memory).unwrap();
+    let prefix = Some(PrefixInfo { acls: bucket(&[("alice", 1)]).acls, ..PrefixInfo::default() });
+    let rows = ["/v/kept/a/b/", "/v/kept/removed/", "/v/later/a/"];
+    for later in [&rows.map(|row| (row, prefix.clone()))[..], &[(rows[1], None)]] {
+        revocations.observe(&*store, 0, batch(&PREFIX, later)).unwrap();
+    }
+    let (_, batch) = revocations.plan(&TableCache::new(store.clone())).unwrap();
+    store.write(batch, Durability::Memory).unwrap();
+    let exists = rows.map(|row| store.get(PREFIX.def.name, row.as_bytes()).unwrap().is_some());
+    assert_eq!(exists, [true, false, false]);
 }
 
 fn key(object_id: u64, creation_time: u64, rights: &[(&str, u8)]) -> KeyInfo {
