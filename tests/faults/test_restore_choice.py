@@ -2,6 +2,7 @@
 
 import datetime
 import itertools
+import os
 import re
 import shutil
 import subprocess
@@ -163,14 +164,12 @@ def take_newest(cluster: Operated, om: str) -> None:
     cluster.objects.verify()
 
 
-def test_the_uncommitted_entries_of_a_former_leader_do_not_outrank_the_archive(clusters):
-    """Its log is longer than that of the members which have gone on without it."""
-    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
-    await_complete(cluster)
+def leave_former_leader(cluster: Operated, uncommitted: int) -> str:
+    """The others go on without it, and are lost. With enough uncommitted entries, its log is longer than theirs."""
     former = cluster.leader("ozoneManagers")
     cluster.crash(*(others := [name for name in cluster.oms if name != former]))
     create = [cluster.binary, "--config", cluster.conf, "sh", "volume", "create"]
-    clients = [subprocess.Popen([*create, f"/uncommitted{number}"]) for number in range(12)]
+    clients = [subprocess.Popen([*create, f"/uncommitted{number}"]) for number in range(uncommitted)]
     time.sleep(1)
     for client in clients:
         client.kill()
@@ -180,8 +179,49 @@ def test_the_uncommitted_entries_of_a_former_leader_do_not_outrank_the_archive(c
     cluster.objects.put([1_000])
     time.sleep(LOSS_SECONDS)
     cluster.wipe(*others)
+    return former
+
+
+def test_the_uncommitted_entries_of_a_former_leader_do_not_outrank_the_archive(clusters):
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
+    await_complete(cluster)
+    former = leave_former_leader(cluster, 12)
     assert "archive, is newer" in cluster.on(former, "repair", "restore", "--om", "--state", 1, fails=True)
     take_newest(cluster, former)
+
+
+@pytest.mark.parametrize("uncommitted", [0, 12])
+def test_the_release_names_the_archive_that_a_survivor_was_not_compared_with(clusters, uncommitted):
+    """No SCM runs at the restore. The newer keys outlast the release."""
+    cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
+    await_complete(cluster)
+    former = leave_former_leader(cluster, uncommitted)
+    cluster.down(*cluster.scms)
+    printed = cluster.on(former, "repair", "restore", "--om")
+    cluster.up(*cluster.scms, former)
+    cluster.await_problem("deletions: on hold")
+    cluster.await_registration(*cluster.datanodes)
+    assert "a restore has abandoned" in cluster.on(former, "admin", "recovery", "release")
+    assert "are kept for an abandoned history" in cluster.admin.run("admin", "recovery", "status")
+    assert "not compared with the archive" in printed, printed
+    cluster.down(former)
+    cluster.on(former, "repair", "restore", "--om", "--state", 2)
+    cluster.up(former)
+    cluster.await_ready(former)
+    cluster.objects.verify()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")
+def test_force_does_not_let_root_create_the_files_of_another_user(clusters):
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    restore = ("om1", "repair", "restore", "--from", cluster.back_up("backup"), "--force")
+    cluster.down("om1")
+    os.chown(cluster.root / "data/om1", 1, 1)
+    with pytest.raises(RuntimeError, match="belongs to the user 1"):
+        cluster.offline(*restore)
+    cluster.offline(*restore, "--as-root")
+    cluster.up("om1")
+    cluster.await_hold()
 
 
 def test_a_restore_that_was_given_up_does_not_outrank_the_history_that_has_gone_on(clusters):

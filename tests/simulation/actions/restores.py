@@ -261,6 +261,7 @@ class Restores(Procedure):
                     self.leader("scm")
             if is_overtaken and names_state:
                 self.witnesses.state = own_state
+                self.abandoned = "the survivor lacks writes that the archive has"
 
     @contextlib.contextmanager
     def leading_alone(self, followers: list[str]) -> Iterator[None]:

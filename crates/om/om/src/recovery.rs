@@ -412,7 +412,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     let cache = database::open(directory, database::CACHE_BYTES_SMALL, None)?;
     let (store, now) = (&**cache.store(), now_ms());
     let at = Applied::in_store(store)?.context("om.db has no transaction info")?;
-    let old_index = at.index;
+    let restored = at;
     let at = Applied {
         term: lost_ids::skip(at.term, 0, TERMS_PER_SECOND_MAX, now),
         index: lost_ids::skip(at.index, 0, lost_ids::OM_ENTRIES_PER_SECOND_MAX, now),
@@ -422,12 +422,13 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     if cause != Cause::Recover {
         deletion::forget_open_keys(store, &mut batch)?;
     }
-    crate::archive::Origin::read(store)?.put_next(old_index, at.index, now, &mut batch);
-    GroupLevel::keep_valid(store, old_index, at.index, &mut batch);
+    GroupLevel::keep_valid(store, restored.index, at.index, &mut batch);
     om_core::usage::invalidate(&mut batch);
     om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
     let service = epoch::read(store, service)?.service;
-    epoch::put(&mut batch, &Epoch { service, number: at.index, cause: cause.into() });
+    let next = Epoch { service, number: at.index, cause: cause.into() };
+    crate::archive::Origin::read(store)?.put_next(restored, &next, now, &mut batch);
+    epoch::put(&mut batch, &next);
     batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, at.to_row());
     store.write(batch, Durability::Synced)?;
     Ok(TermIndex::new(at.term, at.index))

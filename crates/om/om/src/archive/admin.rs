@@ -4,6 +4,7 @@ use anyhow::{Context, bail, ensure};
 use om_archive::{Archiver, Blocks, Extent, StreamSummary};
 use om_proto::archive::{Action, History, Request, Response, Span, Stream};
 
+use super::survey::term_at;
 use super::{Archive, DELETION_WAIT};
 
 impl Archive {
@@ -79,10 +80,11 @@ impl Archive {
                 found => found?,
             }
         };
+        let overtaking = self.overtaking_epochs(&histories).await;
         let describe = |it: om_archive::History| History {
             epoch: it.writer.epoch,
             is_current: it.writer.epoch == epoch,
-            is_abandoned: self.is_abandoned(&it),
+            is_abandoned: self.is_abandoned(&it) || overtaking.contains(&it.writer.epoch),
             end_ms: it.end.time_ms,
             spans: it
                 .spans
@@ -92,6 +94,23 @@ impl Archive {
         };
         response.histories = histories.into_iter().map(describe).collect();
         Ok(())
+    }
+
+    /// The histories that have gone on under a later leader than their survivor knew, even if that had a longer log. Only a
+    /// release depends on them, so their logs are read only during a hold.
+    async fn overtaking_epochs(&self, histories: &[om_archive::History]) -> Vec<u64> {
+        let (history, mut epochs) = (&self.member.history, Vec::new());
+        let survivors =
+            if history.awaits_release() { history.origin().survivors } else { Vec::new() };
+        for survivor in survivors {
+            if let Some(own) = histories.iter().find(|it| it.writer.epoch <= survivor.index)
+                && term_at(&self.reader, own.writer.epoch, own.end.index).await
+                    > Some(survivor.term)
+            {
+                epochs.push(own.writer.epoch);
+            }
+        }
+        epochs
     }
 
     fn enabled(&self) -> anyhow::Result<&Archiver> {

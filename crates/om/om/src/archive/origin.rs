@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use om_core::tables;
+use hdds_proto::recovery::{Cause, Epoch};
+use om_core::{Applied, tables};
 use ozone_db::{Batch, DbError, Store};
 
 const TABLE: &str = tables::ALL[tables::META_SLOT];
-/// Its value is `TIME START..END START..END ...`, the latest restore first.
+/// Its value is `TIME START..END START..END ... INDEX@TERM ...`, the latest restore first.
 const KEY: &[u8] = b"#EPOCH-ORIGIN";
 /// Earlier restores are forgotten.
 const RESTORES_MAX: usize = 100;
@@ -18,6 +19,8 @@ pub(crate) struct Origin {
     pub began_ms: u64,
     /// For each restore, the log indexes between the restored state and the new epoch.
     skipped: Vec<Range<u64>>,
+    /// For each recovery, the last entry of the survivor's log. A later leader may have replaced the entries up to it.
+    pub survivors: Vec<Applied>,
 }
 
 impl Origin {
@@ -30,18 +33,27 @@ impl Origin {
             let (start, end) = word.split_once("..")?;
             Some(start.parse().ok()?..end.parse().ok()?)
         };
+        let entry = |word: &str| {
+            let (index, term) = word.split_once('@')?;
+            Some(Applied { term: term.parse().ok()?, index: index.parse().ok()? })
+        };
         let mut words = std::str::from_utf8(row).ok()?.split(' ');
         Some(Self {
             began_ms: words.next()?.parse().ok()?,
-            skipped: words.map_while(range).collect(),
+            skipped: words.clone().map_while(range).collect(),
+            survivors: words.filter_map(entry).collect(),
         })
     }
 
-    /// Records that `epoch` begins with the state at the log index `restored`.
-    pub fn put_next(self, restored: u64, epoch: u64, now_ms: u64, batch: &mut Batch) {
-        let skipped = std::iter::once(restored.saturating_add(1)..epoch).chain(self.skipped);
-        let words: Vec<_> =
-            skipped.take(RESTORES_MAX).map(|it| format!("{}..{}", it.start, it.end)).collect();
+    /// Records that `epoch` begins with the state at the log entry `restored`.
+    pub fn put_next(self, restored: Applied, epoch: &Epoch, now_ms: u64, batch: &mut Batch) {
+        let skipped = std::iter::once(restored.index.saturating_add(1)..epoch.number);
+        let skipped = skipped.chain(self.skipped).take(RESTORES_MAX);
+        let survivor = (epoch.cause() == Cause::Recover).then_some(restored);
+        let survivors = survivor.into_iter().chain(self.survivors).take(RESTORES_MAX);
+        let words: Vec<_> = (skipped.map(|it| format!("{}..{}", it.start, it.end)))
+            .chain(survivors.map(|it| format!("{}@{}", it.index, it.term)))
+            .collect();
         batch.put(TABLE, KEY, format!("{now_ms} {}", words.join(" ")).into_bytes());
     }
 

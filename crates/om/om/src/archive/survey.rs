@@ -51,7 +51,7 @@ impl Survey {
             };
             let selected = Archived::fetch(conf, &trial, report).await.map(|it| it.fetched);
             let term = match selected.as_ref().ok().filter(|_| query.at_ms.is_none()) {
-                Some(state) => last_term(reader, state).await,
+                Some(state) => term_at(reader, state.writer.epoch, state.end.index).await,
                 None => None,
             };
             let registered =
@@ -95,15 +95,13 @@ impl Survey {
     }
 }
 
-async fn last_term(reader: &Reader, Fetched { writer, end, .. }: &Fetched) -> Option<u64> {
+/// The Raft term of the change at a log index, if the log has that.
+pub(super) async fn term_at(reader: &Reader, epoch: u64, index: u64) -> Option<u64> {
     let mut term = None;
     let note = &mut |_, batch| {
-        term = term.or(applied_by(&batch).filter(|at| at.index == end.index).map(|at| at.term));
+        term = term.or(applied_by(&batch).filter(|at| at.index == index).map(|at| at.term));
         Ok(())
     };
-    reader
-        .later_changes(writer.epoch, end.index.saturating_sub(1), &tables::ALL, note)
-        .await
-        .ok()?;
+    reader.later_changes(epoch, index.saturating_sub(1), &tables::ALL, note).await.ok()?;
     term
 }

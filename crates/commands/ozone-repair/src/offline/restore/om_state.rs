@@ -27,6 +27,8 @@ const DATANODES_NAMED_MAX: usize = 20;
 /// Where the packages' timer writes.
 const SCHEDULED_BACKUPS: &str = "/var/backups/ozone";
 const NO_SCM: &str = "no SCM is running. Start it; if it is lost, first run `ozone repair restore --scm` on its machine";
+const UNCOMPARED: &str = "Warning: this state was not compared with the archive, which may have later writes and revocations. \
+    Once SCM is running, `ozone repair restore --om --dry-run` lists both, and the release names a newer state";
 
 /// Through which SCM the archive is reached.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,6 +110,9 @@ pub async fn restore(
     match &states.rows[row].source {
         Source::Local => {
             let mut revoked = None;
+            if survey.is_err() && !om.member.peers.is_empty() && om::recovery::archives(conf) {
+                repair.note(UNCOMPARED);
+            }
             if let Some(local) = om.usable()
                 && is_of_cluster(&local.cluster_id, repair)?
                 && let index = states.rows[row].rank.unwrap_or(local.index)

@@ -37,6 +37,9 @@ pub struct RestoreArgs {
     /// Only list the states and print the steps
     #[arg(long = "dry-run")]
     dry_run: bool,
+    /// Run as root although the metadata directory belongs to another user, because the daemon does so too
+    #[arg(long, hide_short_help = true)]
+    as_root: bool,
     /// Earlier form of --from
     #[arg(value_name = "DIR", conflicts_with_all = ["at", "epoch", "stream", "service", "from"])]
     directory: Option<PathBuf>,
@@ -117,6 +120,7 @@ pub struct Request {
     pub state: Option<usize>,
     pub inspect: bool,
     pub dry_run: bool,
+    pub as_root: bool,
 }
 
 impl From<Command> for Request {
@@ -137,6 +141,7 @@ impl From<Command> for Request {
                 state,
                 inspect,
                 dry_run,
+                as_root,
                 directory,
                 from_datanodes,
             }) => {
@@ -146,7 +151,7 @@ impl From<Command> for Request {
                     None if from_datanodes => Form::Archive,
                     _ => Form::Restore,
                 };
-                Self { form, options, from: from.or(directory), state, inspect, dry_run }
+                Self { form, options, from: from.or(directory), state, inspect, dry_run, as_root }
             }
         }
     }

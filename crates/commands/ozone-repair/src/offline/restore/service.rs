@@ -61,7 +61,7 @@ impl Service {
         repair: &mut Repair<'_>,
     ) -> anyhow::Result<Self> {
         let member = (daemon.member)(conf)?;
-        if request.form == Form::Restore && !request.dry_run && !request.options.force {
+        if request.form == Form::Restore && !request.dry_run && !request.as_root {
             require_owner(&member)?;
         }
         member.undo_interrupted(repair)?;
@@ -131,7 +131,7 @@ fn require_owner(member: &Member) -> anyhow::Result<()> {
         member.directory.ancestors().find_map(|it| it.metadata().ok()).map_or(0, |it| it.uid());
     ensure!(
         owner == 0 || !rustix::process::geteuid().is_root(),
-        "{} belongs to the user {owner}; run this as the daemon's user, as with `sudo -u ozone`. If that is root, add --force. Nothing was changed",
+        "{} belongs to the user {owner}; run this as the daemon's user, as with `sudo -u ozone`. If that is root, add --as-root. Nothing was changed",
         member.directory.display()
     );
     Ok(())
