@@ -112,6 +112,33 @@ def test_revocations_outlast_a_backup_from_before_the_archive(clusters):
     assert "bob" in users and "alice" not in users, users
 
 
+def test_keys_that_were_made_private_before_the_log_and_removed_within_it_stay_private(clusters):
+    """The log lacks their permissions, and the last state lacks the keys. Only the oldest checkpoint has both."""
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    run, keys = cluster.admin.run, {name: cluster.put(name, 1_000) for name in ("deleted", "renamed", "later", "regranted", "public")}
+
+    def change_acl(verb: str, *names: str) -> None:
+        for name in names:
+            run("sh", "key", verb, "-a", "user:eve:r", f"{BUCKET}/{name}")
+
+    change_acl("addacl", *keys)
+    backup = cluster.back_up("backup", "--protect", "7d")
+    change_acl("removeacl", "deleted", "renamed", "regranted")
+    cluster.configure("om1", dict.fromkeys(NO_ARCHIVE, "true"))
+    cluster.down("om1")
+    cluster.up("om1")
+    await_complete(cluster)
+    time.sleep(LOSS_SECONDS)
+    change_acl("removeacl", "later")
+    change_acl("addacl", "regranted")
+    run("sh", "key", "rename", BUCKET, "renamed", "other")
+    cluster.delete("deleted", "later", "regranted", "public")
+    cluster.await_archive()
+    cluster.repair("om1", "restore", "--from", backup, "--force")
+    assert {name for name in keys if "eve" in run("sh", "key", "getacl", f"{BUCKET}/{name}")} == {"regranted", "public"}
+    cluster.verify(keys)
+
+
 def test_an_overwrite_by_another_user_revokes_nothing_and_the_right_none_does(clusters):
     """That overwrite gets an ACL of its own."""
     cluster = restorable(clusters, settings=RETENTION)

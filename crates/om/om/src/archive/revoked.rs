@@ -107,7 +107,7 @@ impl Revoked {
     }
 }
 
-/// `directory` has the restored `om.db`. If the log does not reach back to it, the last state of its epoch is fetched to `downloads`.
+/// `directory` has the restored `om.db`. If the log does not reach back to it, later states of its epoch are fetched to `downloads`.
 async fn search(
     conf: &Configuration,
     query: &ArchiveQuery,
@@ -119,27 +119,39 @@ async fn search(
         (Connection::open(conf, query).await?, database::look(&database::path(directory))?);
     let (own, index) =
         (epoch::read(&store, "")?.number, Applied::in_store(&store)?.map_or(0, |at| at.index));
-    let observe = &mut |epoch, batch| found.observe(&store, epoch, batch);
-    let mut log = connection.reader.later_changes(own, index, &tables::ALL, observe).await?;
-    if log.incomplete.remove(&own) {
-        let last = ArchiveQuery {
-            at_ms: None,
-            epoch: Some(own),
-            stream: None,
-            force: true,
-            patience: Duration::ZERO,
-            directory: downloads.map(Path::to_owned),
-            ..query.clone()
-        };
-        let last = Archived::fetch(conf, &last, &|_| ()).await?;
-        if last.fetched.end.index > index {
-            found.observe_state(
-                &store,
-                own,
-                &database::look(&database::path(&last.fetched.directory))?,
-            )?;
+    let observe_log = async |found: &mut Revocations, after: u64| {
+        let observe = &mut |epoch, batch| found.observe(&store, epoch, batch);
+        connection.reader.later_changes(own, after, &tables::ALL, observe).await
+    };
+    let observe_state = async |found: &mut Revocations, wanted: &ArchiveQuery| {
+        let state = Archived::fetch(conf, wanted, &|_| ()).await?;
+        let reached = state.fetched.end.index;
+        if reached > index {
+            let later = database::look(&database::path(&state.fetched.directory))?;
+            found.observe_state(&store, own, &later)?;
         }
-        last.remove()?;
+        state.remove().map(|()| reached)
+    };
+    let last = ArchiveQuery {
+        at_ms: None,
+        epoch: Some(own),
+        stream: None,
+        force: true,
+        patience: Duration::ZERO,
+        directory: downloads.map(Path::to_owned),
+        holds_deletions: false,
+        ..query.clone()
+    };
+    let mut log = observe_log(found, index).await?;
+    // The last state lacks what was deleted or renamed since this one, and the log has no permissions of a deleted object.
+    if log.incomplete.contains(&own)
+        && let Some(first) = first_checkpoint_after(conf, &connection, &last, index).await
+    {
+        let reached = observe_state(found, &first).await?;
+        log = observe_log(found, reached).await?;
+    }
+    if log.incomplete.remove(&own) {
+        observe_state(found, &last).await?;
     }
     // The archive was failing or turned off when the member made its last changes.
     let local = successor(conf, index, log.index);
@@ -152,6 +164,27 @@ async fn search(
         "the archive was turned off"
     );
     Ok(())
+}
+
+/// The query for the oldest checkpoint that has changes after a log index, in the epoch of the query `last`.
+async fn first_checkpoint_after(
+    conf: &Configuration,
+    connection: &Connection,
+    last: &ArchiveQuery,
+    index: u64,
+) -> Option<ArchiveQuery> {
+    let (mut streams, _) = connection.reader.streams().await.ok()?;
+    streams.retain(|it| Some(it.writer.epoch) == last.epoch && it.since_ms.is_some());
+    streams.sort_by_key(|it| it.since_ms);
+    for it in streams {
+        let first = ArchiveQuery { at_ms: it.since_ms, stream: Some(it.stream), ..last.clone() };
+        let trial = ArchiveQuery { is_dry_run: true, ..first.clone() };
+        let planned = Archived::fetch(conf, &trial, &|_| ()).await;
+        if planned.is_ok_and(|state| state.fetched.end.index > index) {
+            return Some(first);
+        }
+    }
+    None
 }
 
 /// This member's database and its epoch, if it follows from the state at the log index `restored`, and has changes after `archived`.
