@@ -184,6 +184,52 @@ def test_states_that_cannot_be_read_now_do_not_expire_without_consent(clusters: 
     cluster.verify(keys)
 
 
+def rebuild_scm(cluster: Restorable) -> str:
+    cluster.await_archive()
+    cluster.crash("scm1")
+    shutil.rmtree(cluster.root / "data/scm1")
+    output = cluster.offline("scm1", "repair", "restore", "--scm", "--clusterid", cluster.cluster_id())
+    cluster.up("scm1")
+    cluster.await_hold()
+    return output
+
+
+def test_states_that_a_rebuilt_scm_has_forgotten_do_not_expire_without_consent(clusters: Clusters) -> None:
+    """While the datanodes are down, the OM cannot list them either."""
+    cluster = restorable(clusters, settings={RETENTION: "24h"})
+    await_complete(cluster)
+    keys, earlier = {"key": cluster.put("key", 1_000)}, moment()
+    time.sleep(LOSS_SECONDS)
+    cluster.delete("key")
+    before = moment()
+    rebuild_scm(cluster)
+    time.sleep(30)
+    cluster.down(*cluster.datanodes)
+    asked = cluster.admin.attempt("admin", "recovery", "expire", "--before", before)
+    cluster.up(*cluster.datanodes)
+    assert asked.returncode and "--force" in asked.stderr, asked
+    cluster.await_registration(*cluster.datanodes)
+    restore(cluster, "--at", earlier)
+    cluster.verify(keys)
+
+
+def test_a_rebuild_of_scm_says_how_to_keep_the_protected_backups_whole(clusters: Clusters) -> None:
+    cluster = restorable(clusters)
+    keys = {name: cluster.put(name, 100_000) for name in ("before", "after")}
+    backup = cluster.back_up("backup", "--protect", "7d")
+    cluster.delete("before")
+    time.sleep(130)
+    assert "ozone admin backup NEW_DIR --protect DURATION" in rebuild_scm(cluster)
+    cluster.back_up("new", "--protect", "7d")
+    cluster.release()
+    cluster.delete("after")
+    cluster.let_deletions_run()
+    cluster.fsck("--reclaim")
+    cluster.let_deletions_run()
+    cluster.repair("om1", "restore", backup)
+    cluster.verify(keys)
+
+
 def test_forgetting_the_newest_backup_needs_consent(clusters: Clusters) -> None:
     """Without a protection or a retention time, it still keeps the old blocks of converted keys."""
     cluster = restorable(clusters, settings=NO_ARCHIVE)

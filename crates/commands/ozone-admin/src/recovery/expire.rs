@@ -1,7 +1,7 @@
 //! `ozone admin recovery expire`, and `unprotect`, its entry from earlier releases.
 
 use clap::Args;
-use hdds_proto::recovery::{Command, Expire, Response, Unprotect};
+use hdds_proto::recovery::{Command, Expire, Hold, Response, Unprotect};
 use indicatif::HumanBytes;
 use om_proto::archive::History;
 use ozone_cli::Session;
@@ -109,7 +109,8 @@ fn losses(
             .kept
             .iter()
             .flat_map(|it| it.spans.iter().map(|span| span.from_ms).chain([it.since_ms]));
-        if let Some(kept_ms) = kept.min().filter(|ms| *ms < before_ms.min(present.now_ms)) {
+        let kept_ms = kept.chain(forgotten_since_ms(present)).min();
+        if let Some(kept_ms) = kept_ms.filter(|ms| *ms < before_ms.min(present.now_ms)) {
             let times = format!("from {} to {}", time(kept_ms), time(before_ms));
             // A listing lacks the states whose datanodes or key are absent, but SCM keeps their data too.
             if lost.is_empty() {
@@ -138,6 +139,12 @@ fn losses(
         )
     }));
     lost.into_iter().map(|what| format!("This gives up {what}")).collect()
+}
+
+/// An SCM that has lost its history learns only from the release how much of the retention time is kept. Until then, all may be.
+fn forgotten_since_ms(Response { state, kept, now_ms, .. }: &Response) -> Option<u64> {
+    let kept = kept.as_ref().filter(|_| state.holds.iter().any(Hold::is_for_lost_history))?;
+    Some(now_ms.saturating_sub(kept.retention_ms).max(state.window_dropped_ms))
 }
 
 fn lost_states(history: &History, before_ms: u64, is_archiving: bool) -> Vec<String> {

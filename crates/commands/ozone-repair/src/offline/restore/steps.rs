@@ -8,6 +8,9 @@ use super::service::Service;
 
 /// Datanodes register, report and create pipelines at one heartbeat each, which outlasts the default of `safemode wait`.
 const SAFE_MODE_WAIT_SECONDS: u32 = 300;
+/// A protection covers every block that exists when its backup ends, and so those of all earlier backups.
+const FORGOTTEN_PROTECTIONS: &str = "Warning: SCM has forgotten the protections of the backups that its state lacks, so they may lose their data after the release. \
+    To keep them whole, first run `ozone admin backup NEW_DIR --protect DURATION`.";
 
 /// What has become of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +98,9 @@ pub fn print(
     });
     for (number, (action, sign)) in (1..).zip(steps) {
         repair.note(&format!("  {number}. {action}.\n     Success: {sign}."));
+    }
+    if of("scm") == Some(Outcome::Restored) {
+        repair.note(FORGOTTEN_PROTECTIONS);
     }
     if of("om").is_some() {
         repair.note("If a block volume was in use and now fails with CORRUPT_DISK, run `ozone disk repair` on it.");
