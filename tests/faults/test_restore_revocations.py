@@ -139,6 +139,24 @@ def test_keys_that_were_made_private_before_the_log_and_removed_within_it_stay_p
     cluster.verify(keys)
 
 
+def test_an_acl_that_was_removed_just_before_the_deletion_stays_removed(clusters):
+    """Both changes are in one batch of the archive, which has only the last value of each row."""
+    cluster = restorable(clusters, settings=RETENTION)
+    await_complete(cluster)
+    keys = {name: cluster.put(name, 1_000) for name in ("private", "public")}
+    for name in keys:
+        cluster.admin.run("sh", "key", "addacl", "-a", "user:eve:r", f"{BUCKET}/{name}")
+    time.sleep(LOSS_SECONDS)
+    earlier = moment()
+    time.sleep(LOSS_SECONDS)
+    cluster.admin.run("sh", "key", "removeacl", "-a", "user:eve:r", f"{BUCKET}/private")
+    cluster.delete(*keys)
+    cluster.await_archive()
+    cluster.repair("om1", "restore", "--at", earlier)
+    assert [name for name in keys if "eve" in cluster.admin.run("sh", "key", "getacl", f"{BUCKET}/{name}")] == ["public"]
+    cluster.verify(keys)
+
+
 def test_an_overwrite_by_another_user_revokes_nothing_and_the_right_none_does(clusters):
     """That overwrite gets an ACL of its own."""
     cluster = restorable(clusters, settings=RETENTION)

@@ -52,12 +52,13 @@ impl Revocations {
             Edit::Delete { table, key } => Some((slot_of(table)?, key, None)),
             Edit::DeleteRange { .. } => None,
         });
-        let (mut arrived, mut left) = (Vec::new(), BTreeMap::new());
+        let (mut deleted, mut arrived, mut left) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (slot, row, value) in rows {
             if identities::covers(slot, &row) || slot == tables::PREFIX.slot {
                 self.later.insert((epoch, slot, row, None), value);
                 continue;
             } else if !objects::covers(slot) {
+                deleted.extend(objects::deleted(slot, &row, value)?);
                 continue;
             }
             let old = get(restored, slot, &row)?;
@@ -71,7 +72,7 @@ impl Revocations {
                 self.compare((epoch, slot, row), old, value)?;
             }
         }
-        for (id, value) in arrived {
+        for (id, value) in deleted.into_iter().chain(arrived) {
             self.moved.extend(left.remove_entry(&id));
             if let Some((slot, row)) = self.moved.get(&id).cloned()
                 && let Some(old) = get(restored, slot, &row)?

@@ -11,10 +11,12 @@ use s3_authz::{BUCKET_ACL, OBJECT_ACL, OWNERSHIP_CONTROLS, POLICY, PUBLIC_ACCESS
 
 use super::policies;
 use crate::command::volume::{put_user, with_volume, without_volume};
+use crate::namespace::layout::key_as_folder;
 use crate::rows::attributes;
 use crate::rules::rights::Right;
 use crate::tables::{
-    BUCKET, DIRECTORY, FILE, KEY, OPEN_FILE, OPEN_KEY, PREFIX, Table, VERSION, VOLUME,
+    BUCKET, DELETED, DELETED_DIRECTORY, DIRECTORY, FILE, KEY, OPEN_FILE, OPEN_KEY, PREFIX, Table,
+    VERSION, VOLUME,
 };
 use crate::{At, Failure, Namespace, acl, key};
 
@@ -50,6 +52,26 @@ pub(super) fn movable_id(
         }
         Some(it) if has_keys(slot) => Some(Id::Key(KEY.decode(row, it)?.object_id())),
         _ => None,
+    })
+}
+
+/// The last values of the objects in a row of a deleted table. A batch has only the last value of each row, so a change of
+/// permissions just before a deletion shows nowhere else.
+pub(super) fn deleted(
+    slot: usize,
+    row: &[u8],
+    value: Option<Bytes>,
+) -> Result<Vec<(Id, Bytes)>, DbError> {
+    Ok(match value {
+        Some(value) if slot == DELETED.slot => {
+            let keys = DELETED.decode(row, value)?.key_info;
+            keys.iter().map(|key| (Id::Key(key.object_id()), key.encode_to_vec().into())).collect()
+        }
+        Some(value) if slot == DELETED_DIRECTORY.slot => {
+            let directory = key_as_folder(&DELETED_DIRECTORY.decode(row, value)?);
+            vec![(Id::Directory(directory.object_id), directory.encode_to_vec().into())]
+        }
+        _ => Vec::new(),
     })
 }
 
