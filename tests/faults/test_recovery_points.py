@@ -230,6 +230,16 @@ def test_a_rebuild_of_scm_says_how_to_keep_the_protected_backups_whole(clusters:
     cluster.verify(keys)
 
 
+def test_the_release_after_a_rebuild_of_scm_names_the_forgotten_protections(clusters: Clusters) -> None:
+    cluster = restorable(clusters)
+    cluster.put("key", 1_000)
+    cluster.back_up("backup", "--protect", "7d")
+    rebuild_scm(cluster)
+    cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
+    released = cluster.admin.attempt("admin", "recovery", "release")
+    assert not released.returncode and "gives up the data of the protected backups" in released.stderr, released
+
+
 def test_forgetting_the_newest_backup_needs_consent(clusters: Clusters) -> None:
     """Without a protection or a retention time, it still keeps the old blocks of converted keys."""
     cluster = restorable(clusters, settings=NO_ARCHIVE)

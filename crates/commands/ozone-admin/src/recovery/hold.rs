@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fsck::FsckError;
-use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Keep, RequestHold, Response};
+use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Hold, Keep, RequestHold, Response};
 use om_proto::archive;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
@@ -14,6 +14,8 @@ use crate::fsck::{Target, failure};
 
 /// How long a release waits for the comparison with the archive. The Ozone Manager may still be starting.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(120);
+const FORGOTTEN_PROTECTIONS: &str = "This gives up the data of the protected backups that SCM has forgotten, if there are any. \
+    Before the release, `ozone admin backup NEW_DIR --protect DURATION` keeps them all whole";
 
 pub(super) fn begin(session: &Session, target: &Target) -> Result<(), Failure> {
     ask_current_scm(session, target, Command::Hold(RequestHold {}))?;
@@ -27,10 +29,14 @@ pub(super) fn release(
     target: &Target,
 ) -> Result<(), Failure> {
     let held = session.block_on(send(&target.connect(session, None)?.1, None))?;
-    let (keep, notes) = match held.filter(|it| !it.state.holds.is_empty()) {
-        Some(held) => consequences(&held, points(session, target, COMPARISON_TIMEOUT)),
+    let held = held.filter(|it| !it.state.holds.is_empty());
+    let (keep, mut notes) = match &held {
+        Some(held) => consequences(held, points(session, target, COMPARISON_TIMEOUT)),
         None => Default::default(),
     };
+    if held.is_some_and(|it| it.state.holds.iter().any(Hold::is_for_lost_history)) {
+        notes.push(FORGOTTEN_PROTECTIONS.to_owned());
+    }
     consent.confirm(&notes)?;
     let (client, scm, _) = target.connect(session, None)?;
     let released = session.block_on_transfer(async {
