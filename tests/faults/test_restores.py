@@ -13,6 +13,7 @@ from tests.harness.objects import Objects
 from tests.harness.ports import HOST, free_ports
 from tests.harness.restorable import DELETION_SECONDS, ONE, restorable
 from tests.harness.settings import MINUTE, SHORT_CONVERSION_GRACE, SHORT_LIFECYCLE_DAY
+from tests.simulation.layouts import ONE_DATANODE
 
 pytestmark = pytest.mark.virtual
 
@@ -136,6 +137,8 @@ def test_keys_converted_after_a_backup_are_restored(clusters):
     cluster.repair("om1", "restore", backup)
     cluster.release()
     cluster.verify(saved)
+    # The history that the restore has abandoned would keep all blocks for a week.
+    cluster.admin.run("admin", "recovery", "expire", "--before", "now", "--force")
     convert()
     assert cluster.fsck()["summary"]["pendingDeletionBlocks"] >= len(saved), "the old blocks are gone"
     cluster.back_up("backup")
@@ -167,7 +170,7 @@ def test_a_restored_scm_adopts_erasure_coded_containers(clusters):
 
 def test_a_restored_scm_adopts_containers_with_one_replica(clusters):
     """Containers with one replica are adopted as such by a restored SCM and by an empty one, and their space is freed."""
-    cluster = restorable(clusters, 1, {"hdds.scm.safemode.min.datanode": 1, "ozone.replication": "ONE"})
+    cluster = restorable(clusters, 1, ONE_DATANODE)
     backup = cluster.back_up("backup")
     saved = {"first": cluster.put("first", 2_000_000, ONE)}
     cluster.repair("scm1", "restore", backup)
