@@ -55,9 +55,9 @@ class Procedure(Fault):
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def on(self, name: str | None, *words: object, refusal: str | None = None) -> str:
-        """Runs a command on the machine of a daemon, confirms its question, and returns what it prints."""
+        """Runs a command on the machine of a daemon, confirms its questions, and returns what it prints. Root gets one more."""
         child = self.launch(name, *words)
-        output = child.communicate("y\n", COMMAND_SECONDS_MAX)[0]
+        output = child.communicate("y\ny\n", COMMAND_SECONDS_MAX)[0]
         self.run.log(output.strip()[-1200:] or f"exit code {child.returncode}")
         if child.returncode and not (refusal and refusal in output):
             raise Violation("truth: a command of the manual fails", f"{' '.join(map(str, words))} on {name or 'the client'}: {output[-1500:]}")
