@@ -21,6 +21,8 @@ pytestmark = pytest.mark.virtual
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
 LOAD_SECONDS = 4
+# A rebuilt SCM waits five minutes before it replicates, and its next pass five minutes later counts the new replicas.
+REPAIR_SECONDS_MAX = 660
 METRICS_TOKEN = "scraper"
 
 
@@ -70,6 +72,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
         cluster.release()
         for stored in features:
             stored.verify()
+        cluster.until("the lost replicas are replaced", lambda: not cluster.problems(), cluster.problems, seconds=REPAIR_SECONDS_MAX)
         cluster.verify()
     return f"{sum(len(writer.history) for writer in writers)} objects; the oldest lost writes were {lost[0]:.2f} and {lost[1]:.2f} s old"
 
