@@ -8,7 +8,7 @@ use ozone_db::{Batch, DbError};
 use super::Reader;
 use crate::rows;
 
-/// How far the log tells what has followed a state.
+/// How far the log covers the changes that have followed a state.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Coverage {
