@@ -33,7 +33,14 @@ async fn an_abandoned_history_stays_for_a_week_after_the_restore_unless_it_is_gi
         restored.disk.lock().role.is_current_leader = true;
         skip(6 * DAY).await;
         assert_eq!(last_states(&service).await, [1_000, 480]);
-        service.rebuild(Wanted { epoch: Some(0), ..Wanted::default() }).await.unwrap();
+        let abandoned = || Wanted { epoch: Some(0), ..Wanted::default() };
+        assert!(rejection(&service, abandoned()).await.contains("may have lost their blocks"));
+        // The release of the hold lets SCM keep those blocks.
+        let span = KeptSpan { from_ms: 0, to_ms: Some(service.now_ms()), expires_ms: None };
+        let former =
+            service.cluster.lock().kept.replace(Kept { spans: vec![span], ..Kept::default() });
+        service.rebuild(abandoned()).await.unwrap();
+        service.cluster.lock().kept = former;
         service.cluster.lock().dropped_ms = if is_given_up { service.now_ms() } else { 0 };
         skip(if is_given_up { SETTLED } else { DAY }).await;
         assert_eq!(last_states(&service).await, [1_000]);
