@@ -124,7 +124,7 @@ class Run:
             self.burst()
 
     @contextlib.contextmanager
-    def request(self, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[float]:
+    def request(self, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX, writes: int = 1) -> Iterator[float]:
         """Judges the latency of the block, and a `Failed` from it. Yields when it has begun. `seconds` is its limit without a fault."""
         began, failure = time.monotonic(), None
         try:
@@ -132,17 +132,17 @@ class Run:
         except Failed as error:
             failure = error
         try:
-            self.latency.judge(what, began, seconds, failure)
+            self.latency.judge(what, began, seconds, failure, writes)
         except Violation as violation:
             self.report(violation)
         if failure:
             raise failure
 
-    def ozone(self, *words: object, seconds: float = UNDISTURBED_SECONDS_MAX, user: str | None = None, input: bytes = b"") -> bytes:
+    def ozone(self, *words: object, seconds: float = UNDISTURBED_SECONDS_MAX, user: str | None = None, input: bytes = b"", writes: int = 1) -> bytes:
         """A command as a request that has to succeed. For one that may be refused, use `request` and `site.command`."""
         what = " ".join(map(str, ["ozone", *words]))
         self.log(what)
-        with self.request(what, seconds):
+        with self.request(what, seconds, writes):
             done = self.site.command(*words, user=user, input=input)
             if done.returncode:
                 raise Failed(f"exit code {done.returncode}: {(done.stderr or done.stdout).decode(errors='replace').strip()[-500:]}")

@@ -72,6 +72,25 @@ def test_a_partition_excuses_only_a_timeout():
         latency.judge("PUT", time.monotonic() - 2, 1, Failed())
 
 
+def test_a_power_cut_of_a_gateway_excuses_only_the_timeout_of_an_earlier_request():
+    latency, now = Latency(), time.monotonic()
+    latency.disturbances.append(Disturbance("power cut", OUTAGE, ["m7"], ended=now - 55, kind="power"))
+    latency.gateway_cuts.append(now - 60)
+    latency.judge("GET", now - 60.1, 1, Failed(repr(TimeoutError())))
+    for began, failure in [(now - 59, Failed(repr(TimeoutError()))), (now - 60.1, None)]:
+        with pytest.raises(Violation, match="stalls"):
+            latency.judge("GET", began, 1, failure)
+
+
+def test_a_slow_disk_delays_each_write_of_a_command_and_a_crash_only_one():
+    latency, began = Latency(), time.monotonic() - 10
+    latency.disturbances.append(Disturbance("crash", 3, ["m1"]))
+    with pytest.raises(Violation, match="stalls"):
+        latency.judge("freon", began, 1, None, writes=12)
+    latency.disturbances.append(Disturbance("slow syncs", 1, kind="disk"))
+    latency.judge("freon", began, 1, None, writes=12)
+
+
 def test_a_client_may_give_up_at_once_only_while_a_fault_lasts():
     latency = Latency()
     latency.disturbances += [Disturbance("hold", 0), blackout := Disturbance("blackout", OUTAGE)]

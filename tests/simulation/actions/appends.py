@@ -222,8 +222,9 @@ class Appends(Feature):
         self.systems.ofs.create_snapshot(BUCKET, "retaining")
         choice.choice(self.systems.gateways).truncate(path, RETAINED_BYTES // 2)
         self.systems.ofs.delete(path)
-        if (counted := json.loads(self.run.ozone("sh", "bucket", "info", BUCKET))["pendingDeleteBytes"]) < 3 * RETAINED_BYTES:
-            raise Violation("end: a snapshot passes the quota", f"it keeps three replicas of {RETAINED_BYTES} bytes, but {counted} count")
+        kept = min(3, self.site.layout.datanodes) * RETAINED_BYTES
+        if (counted := json.loads(self.run.ozone("sh", "bucket", "info", BUCKET))["pendingDeleteBytes"]) < kept:
+            raise Violation("end: a snapshot passes the quota", f"it keeps {kept} bytes with their replicas, but {counted} count")
         self.systems.ofs.delete_snapshot(BUCKET, "retaining")
 
     def delete_all(self) -> None:

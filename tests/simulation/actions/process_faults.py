@@ -11,6 +11,7 @@ from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE, Disturbance
 from tests.simulation.outcomes import Inapplicable
+from tests.simulation.site import kind
 
 # Together they outlast each timer of a leader, while one interval is shorter than most.
 FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
@@ -38,7 +39,9 @@ class Crashes(Fault):
         name = self.choose_daemon(choice)
         with self.hitting("stop", [name]):
             self.site.down(name)
-            self.hold([name], duration(choice))
+            # For `status`, a gateway that was stopped is a problem only if it was the last of its kind.
+            has_twin = name in self.site.gateways and any(kind(it) == kind(name) for it in self.site.gateways if it != name)
+            self.hold([] if has_twin else [name], duration(choice))
             self.start_again([name], choice)
 
 
@@ -140,6 +143,8 @@ class Power(Fault):
             self.run.log(f"cutting the power of {' '.join(machines)}")
             site.network.cut_power(machines, disks)
             site.crash(*names)
+        if set(names) & set(site.gateways):
+            self.run.latency.gateway_cuts.append(time.monotonic())
         self.silence_machine(names, duration(choice))
         for machine in machines:
             site.network.set_connected(machine, True)

@@ -96,7 +96,8 @@ class Tools(Feature):
             row = choice.choice([*KEY_WORKLOADS, *FILE_WORKLOADS])
             place = ["-v", VOLUME, "-b", bucket.rpartition("/")[2]] if row in KEY_WORKLOADS else ["--path", f"ofs://{self.site.om}{bucket}"]
             for workload in row:
-                self.run.ozone("freon", workload, *place, "-p", "load", "-n", 12, "-t", choice.choice([1, 4]), seconds=BATCH_SECONDS_MAX)
+                options = ["-p", "load", "-n", 12, "-t", threads := choice.choice([1, 4])]
+                self.run.ozone("freon", workload, *place, *options, seconds=BATCH_SECONDS_MAX, writes=12 // threads)
 
     @action(covers=["freon ommg", "freon om-echo", "EchoRPC", "LookupKey", "ListKeys", "LookupFile", "ListStatus"])
     def call_om(self, choice: random.Random) -> None:
@@ -104,7 +105,7 @@ class Tools(Feature):
         with self.bucket(layout="LEGACY") as bucket:
             options = ["-v", VOLUME, "-b", bucket.rpartition("/")[2], "-p", "load", "-n", 4, "-t", 1, "--batch-size", 2]
             for operation in choice.choice([("CREATE_KEY", "LOOKUP_KEY", "LIST_KEYS"), ("CREATE_FILE", "LOOKUP_FILE", "LIST_STATUS")]):
-                self.run.ozone("freon", "ommg", *options, "-o", operation, seconds=BATCH_SECONDS_MAX)
+                self.run.ozone("freon", "ommg", *options, "-o", operation, seconds=BATCH_SECONDS_MAX, writes=4)
             self.run.ozone("freon", "om-echo", "-n", 4, *["--ratis"] * choice.randint(0, 1), seconds=BATCH_SECONDS_MAX)
 
     @action(covers=["import"])

@@ -61,6 +61,8 @@ class Latency:
         self.disturbances: list[Disturbance] = []
         # In seconds, for runs in real time.
         self.allowance = 0.0
+        # When the machine of a gateway has lost power. A client that only waits for its response learns of that by its own timeout.
+        self.gateway_cuts: list[float] = []
         self._without_spare: set[threading.Thread] = set()
 
     @contextlib.contextmanager
@@ -95,14 +97,18 @@ class Latency:
         if time.monotonic() - began < UNDISTURBED_SECONDS_MAX and all(it.ended <= began for it in met):
             raise Violation("time: a client gives up at once", f"{what}, after {', '.join(it.what for it in met) or 'no fault'}: {failure}")
 
-    def judge(self, what: str, began: float, limit: Limit, failure: Exception | None) -> None:
+    def judge(self, what: str, began: float, limit: Limit, failure: Exception | None, writes: int = 1) -> None:
+        """A slow disk or link delays each of the `writes` that a command sends one after the other."""
         now, met = time.monotonic(), self.since(began)
         during = ", ".join(it.what for it in met) or "no fault"
         if failure and not self._may_fail(began):
             raise Violation("time: a request fails", f"{what} after {now - began:.2f} s, during {during}: {failure}")
+        if failure and "TimeoutError" in str(failure) and any(began <= cut for cut in self.gateway_cuts):
+            return
         # The other disturbances delay the request beyond the end of an outage, but do not prolong that.
         outages = met if self._lacks_spare(began) else [it for it in met if it.stall == OUTAGE]
-        seconds = (limit(began) if callable(limit) else limit) + sum(it.stall for it in met if it not in outages)
+        stalls = [it.stall * (writes if it.kind == "disk" or it.only_delays else 1) for it in met if it not in outages]
+        seconds = (limit(began) if callable(limit) else limit) + sum(stalls)
         deadline = max((it.recovered for it in outages), default=began) + seconds
         if now > deadline + self.allowance:
             raise Violation("time: a request stalls", f"{what} takes {now - began:.2f} s instead of {deadline - began:.2f}, during {during}")
