@@ -50,11 +50,10 @@ impl Core {
         }
     }
 
-    /// Schedules the close commands of a CLOSING container after a grace period for its writers, or
-    /// at once if it gets none. A repeated request does not extend the period.
+    /// Schedules the close commands of a CLOSING container after a grace period for its writers. One that gets none has its first
+    /// commands at once. A repeated request does not extend the period.
     pub(crate) fn lease(&mut self, id: ContainerId, now: Millis) {
         if self.leader.without_grace.remove(&id) {
-            self.leader.closing.insert(id, now + self.rules.close_resend_ms);
             self.send_close(id, now);
         }
         self.leader.closing.entry(id).or_insert(now + self.rules.close_wait_ms);

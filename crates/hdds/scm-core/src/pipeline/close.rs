@@ -4,9 +4,9 @@ use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::{
     ContainerId, ContainerState, DatanodeId, PipelineId, PipelineState, ReplicationConfig,
 };
-use rustc_hash::FxHashSet;
+use rustc_hash::FxHashMap;
 
-use crate::ledger::Pipeline;
+use crate::ledger::{Container, Pipeline};
 use crate::node::Command;
 use crate::{Core, Millis, ReplicatedCall, Rules, convert};
 
@@ -27,6 +27,15 @@ impl Core {
             self.propose(ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Closed });
         }
         true
+    }
+
+    /// Closes a pipeline that writes fewer than its replicas. Writers get no grace period: they would go on until the next failure,
+    /// which then leaves the containers without a quorum, and the length of their open files unknown.
+    pub(crate) fn close_impaired_pipeline(&mut self, id: PipelineId, now: Millis) {
+        if self.leader_term.is_some() {
+            self.leader.without_grace.extend(self.ledger.open_containers(id));
+            self.close_pipeline(id, now);
+        }
     }
 
     /// Deactivates a pipeline, or opens it without waiting for its members, on an operator's
@@ -152,26 +161,39 @@ impl Core {
         if old.is_empty() {
             return Vec::new();
         }
-        let needed = self.pipelines_to_close_through();
-        let had_time = |pipeline: &Pipeline| {
-            // After the grace period, only a leader repeats the close commands.
-            self.time_led_since(pipeline.state_entered_ms + close_wait_ms, now) >= timeout
+        let needed = self.pipelines_to_close_through(now);
+        let is_spent = |pipeline: &&Pipeline| {
+            let Some(grace_end) = needed.get(&pipeline.id) else { return true };
+            // A restart resets the time of the pipeline's closing, but not that of its containers.
+            let closed = pipeline.state_entered_ms;
+            let grace_end = (*grace_end).clamp(closed, closed + close_wait_ms);
+            // After the grace period, only a leader outside safe mode repeats the close commands.
+            let led_since = |exited: Millis| self.time_led_since(grace_end.max(exited), now);
+            self.safe_mode.exited_ms().is_some_and(|exited| led_since(exited) >= timeout)
         };
-        let spent = old.into_iter().filter(|p| had_time(p) || !needed.contains(&p.id));
-        spent.map(|pipeline| pipeline.id).collect()
+        old.into_iter().filter(is_spent).map(|pipeline| pipeline.id).collect()
     }
 
-    /// Returns the pipelines that have CLOSING containers and a live Raft quorum to close them.
-    fn pipelines_to_close_through(&self) -> FxHashSet<PipelineId> {
+    /// Returns the pipelines that have CLOSING containers and a live Raft quorum to close them, with the end of the last grace period.
+    fn pipelines_to_close_through(&self, now: Millis) -> FxHashMap<PipelineId, Millis> {
         let closing = self.leader.closing.keys().filter_map(|id| self.ledger.container(*id));
-        let closing = closing.filter(|container| container.state == ContainerState::Closing);
-        let pipelines: FxHashSet<PipelineId> = closing.filter_map(|c| c.pipeline).collect();
-        let can_agree = |id: &PipelineId| {
+        let grace_end = |container: &Container| {
+            let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
+            (now + self.rules.close_wait_ms).saturating_sub(age)
+        };
+        let mut pipelines = FxHashMap::default();
+        for container in closing.filter(|it| it.state == ContainerState::Closing) {
+            if let Some(pipeline) = container.pipeline {
+                let end = pipelines.entry(pipeline).or_insert(0);
+                *end = grace_end(container).max(*end);
+            }
+        }
+        pipelines.retain(|id, _| {
             let Some(pipeline) = self.ledger.pipeline(*id) else { return false };
             let nodes = pipeline.members.iter().filter_map(|member| self.nodes.get(*member));
             nodes.filter(|node| node.is_alive()).count() * 2 > pipeline.members.len()
-        };
-        pipelines.into_iter().filter(can_agree).collect()
+        });
+        pipelines
     }
 
     /// Proposes the removal of a closed pipeline. Its members get close commands once the removal

@@ -85,7 +85,7 @@ impl Core {
         let lost: Vec<PipelineId> = lost.map(|pipeline| pipeline.id).collect();
         for id in lost {
             self.note(format!("closing pipeline {id}: datanode {node} no longer reports it"));
-            self.close_pipeline(id, now);
+            self.close_impaired_pipeline(id, now);
         }
     }
 }

@@ -110,10 +110,11 @@ impl Core {
         });
         if let Some((id, is_degraded)) = needless.map(|it| (it.id, it.is_degraded())) {
             self.note(format!("closing substitute pipeline {id}: it is no longer needed"));
-            // Until they are closed, its containers get no third replica, and need both datanodes for the length of an open file.
-            let urgent = self.ledger.open_containers(id).filter(|_| is_degraded);
-            self.leader.without_grace.extend(urgent);
-            self.close_pipeline(id, now);
+            if is_degraded {
+                self.close_impaired_pipeline(id, now);
+            } else {
+                self.close_pipeline(id, now);
+            }
         }
         self.leader.substitutes.extra = extra;
     }

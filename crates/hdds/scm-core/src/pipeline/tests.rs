@@ -69,13 +69,7 @@ fn a_pipeline_opens_when_every_member_and_the_leader_have_reported() {
     assert_eq!(view.leader_id.as_deref(), Some(node_id(2).to_string().as_str()));
 }
 
-#[test]
-fn a_failing_pipeline_closes_and_is_removed_after_its_time() {
-    let mut world = World::ready(3);
-    for number in 1..=3 {
-        world.beat_plain(number);
-    }
-    let id = world.pipelines(THREE, PipelineState::Open)[0];
+fn report_failure(world: &mut World, id: PipelineId) {
     let mut heartbeat = world.heartbeat(2);
     heartbeat.pipeline_actions = Some(PipelineActionsProto {
         pipeline_actions: vec![PipelineAction {
@@ -87,6 +81,48 @@ fn a_failing_pipeline_closes_and_is_removed_after_its_time() {
         }],
     });
     world.beat(&heartbeat);
+}
+
+#[test]
+fn the_containers_of_a_failing_pipeline_close_at_once_and_again_before_its_removal() {
+    let mut world = World::ready(3);
+    let container = world.container();
+    let id = world.core.ledger.container(container).unwrap().pipeline.unwrap();
+    report_failure(&mut world, id);
+    for wait in [0, world.core.rules.close_wait_ms] {
+        world.pass(wait);
+        world.core.close_expired_containers(world.now);
+        assert!(kinds(&world.beat_plain(1)).contains(&Type::CloseContainerCommand), "{wait}");
+    }
+}
+
+#[test]
+fn a_restart_does_not_repeat_the_grace_period_of_a_closed_pipeline() {
+    let mut world = World::ready(3);
+    let container = world.container();
+    let id = world.core.ledger.container(container).unwrap().pipeline.unwrap();
+    world.core.close_pipeline(id, world.now);
+    world.settle();
+    world.pass(world.core.rules.close_wait_ms);
+    let mut world = world.restart();
+    (1..=3).for_each(|number| world.register(number));
+    world.open_pipelines();
+    for (wait, exists) in [(world.core.rules.pipeline_destroy_timeout_ms - 1, true), (1, false)] {
+        world.pass(wait);
+        world.core.scrub_pipelines(world.now);
+        world.settle();
+        assert_eq!(world.core.ledger.pipeline(id).is_some(), exists);
+    }
+}
+
+#[test]
+fn a_failing_pipeline_closes_and_is_removed_after_its_time() {
+    let mut world = World::ready(3);
+    for number in 1..=3 {
+        world.beat_plain(number);
+    }
+    let id = world.pipelines(THREE, PipelineState::Open)[0];
+    report_failure(&mut world, id);
     assert_eq!(world.core.ledger.pipeline(id).unwrap().state, PipelineState::Closed);
     // Another takes its place.
     assert_eq!(world.pipelines(THREE, PipelineState::Allocated).len(), 1);
