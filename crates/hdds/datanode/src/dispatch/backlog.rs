@@ -7,8 +7,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use bytes::Bytes;
-use container_store::{ChunkWrite, Code, ReplicaState, StoreError, planted};
+use container_store::{Code, ReplicaState, StoreError, planted};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, DatanodeBlockId, Type};
 use hdds_types::ContainerId;
 use multiraft::{GroupId, LogProgress};
@@ -16,6 +15,7 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::time::{Instant, sleep};
 
+use super::scans::checksum_error;
 use super::{Dispatcher, container_id};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -100,13 +100,20 @@ impl Dispatcher {
                 let message = "the length is unknown until this datanode has applied its Raft log";
                 return Err(StoreError::new(Code::UnknownBcsid, message));
             }
-        } else if now < *replay_end && self.has_backlog(id, is_replayed) {
+        } else if self.has_backlog(id, is_replayed) {
             if !Box::pin(self.awaits_its_data(id, request)).await
                 && let Ok(done) = run().await
             {
                 return Ok(done);
             }
-            Box::pin(self.await_backlog(id, (now + WAIT_MAX).min(*replay_end), is_replayed)).await;
+            let deadline = (now + WAIT_MAX).min(*replay_end);
+            if !Box::pin(self.await_backlog(id, deadline, is_replayed)).await
+                && Box::pin(self.awaits_its_data(id, request)).await
+            {
+                let message =
+                    "the block is incomplete until this datanode has applied its Raft log";
+                return Err(StoreError::new(Code::UnknownBcsid, message));
+            }
         }
         run().await
     }
@@ -117,12 +124,7 @@ impl Dispatcher {
             return false;
         };
         let (store, found) = (self.store.clone(), container.clone());
-        let verify = move || {
-            let first = store.get_block(&found, &block)?.chunks.into_iter().next();
-            let Some(info) = first else { return Ok(()) };
-            let chunk = ChunkWrite { local_id: block.local_id, info, data: Bytes::new() };
-            store.read_chunk_verified(&found, &chunk).map(drop)
-        };
+        let verify = move || checksum_error(&store, &found, &block, 0).map_or(Ok(()), Err);
         let verified = container.volume().threads.read(verify).wait().await;
         verified.is_err_and(|error| error.code == Code::ChecksumMismatch)
     }

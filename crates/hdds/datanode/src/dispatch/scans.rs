@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use container_store::{ChunkWrite, Code, Container, ReplicaState, Scanned, StoreError};
+use container_store::{
+    ChunkWrite, Code, Container, ContainerStore, ReplicaState, Scanned, StoreError,
+};
 use hdds_client::scan;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
@@ -67,6 +69,20 @@ impl Scans {
             self.reports.push_back(report);
         }
     }
+}
+
+/// Verifies the chunk at an offset of a block. Blocks on the disk.
+pub(super) fn checksum_error(
+    store: &ContainerStore,
+    container: &Container,
+    id: &DatanodeBlockId,
+    offset: u64,
+) -> Option<StoreError> {
+    let block = store.get_block_range(container, id, &(offset..offset.checked_add(1)?));
+    let info = block.ok()?.chunks.into_iter().next()?;
+    let chunk = ChunkWrite { local_id: id.local_id, info, data: Bytes::new() };
+    let error = store.read_chunk_verified(container, &chunk).err();
+    error.filter(|error| error.code == Code::ChecksumMismatch)
 }
 
 impl Dispatcher {
@@ -128,7 +144,9 @@ impl Dispatcher {
             if container.state() == ReplicaState::Unhealthy {
                 continue;
             }
-            let Some(error) = self.checksum_error(&container, &block, offset) else { continue };
+            let Some(error) = checksum_error(&self.store, &container, &block, offset) else {
+                continue;
+            };
             tracing::error!(container = %id, block = block.local_id, %error, "a reader found a corrupt block");
             if container.replica_index() > 0 && container.state().is_closed() {
                 // The repair of an EC replica verifies its other cells, so no scan is needed.
@@ -141,19 +159,6 @@ impl Dispatcher {
             // SCM compares corrupt replicas by the checksums that a scan computes.
             self.scans.lock().request(id);
         }
-    }
-
-    fn checksum_error(
-        &self,
-        container: &Container,
-        id: &DatanodeBlockId,
-        offset: u64,
-    ) -> Option<StoreError> {
-        let block = self.store.get_block_range(container, id, &(offset..offset.checked_add(1)?));
-        let info = block.ok()?.chunks.into_iter().next()?;
-        let chunk = ChunkWrite { local_id: id.local_id, info, data: Bytes::new() };
-        let error = self.store.read_chunk_verified(container, &chunk).err();
-        error.filter(|error| error.code == Code::ChecksumMismatch)
     }
 
     /// Runs the requested scans of the replicas that are closed by now. `scan` calls its second argument with the bytes that it reads.

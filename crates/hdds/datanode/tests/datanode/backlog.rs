@@ -62,7 +62,15 @@ async fn before_its_replay_a_replica_holds_back_a_small_block_whose_data_a_power
         std::fs::write(file.path(), vec![0; file.metadata().unwrap().len() as usize]).unwrap();
     }
     follow(&dn, Some(LogProgress::new(None, None, 1)));
-    held_back(&dn, read_chunk(1, chunk(1, 0, b"first"), None)).await.abort();
+    let read = || read_chunk(1, chunk(1, 0, b"first"), None);
+    let waiting = held_back(&dn, read()).await;
+
+    // The pipeline gets no leader, so the log is never replayed.
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_mins(2)).await;
+    tokio::time::resume();
+    assert_eq!(waiting.await.unwrap(), Code::UnknownBcsid);
+    assert_eq!(dn.serve(read()).await.result(), Code::UnknownBcsid);
 }
 
 #[tokio::test]
