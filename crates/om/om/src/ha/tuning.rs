@@ -10,6 +10,7 @@ use ozone_config::{ConfigError, Configuration, Unit};
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(20);
 /// The difference between the shortest and the longest election timeout, as in Java Ozone.
 const ELECTION_SPREAD: Duration = Duration::from_millis(200);
+const LEASE_ENABLED: &str = "ozone.om.ha.raft.server.read.leader.lease.enabled";
 
 /// The configurable Raft settings of the OM.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub(crate) struct Tuning {
     /// The heartbeat interval that lets Ozonide members fail over sooner. `None` if the election
     /// timeout is set explicitly.
     pub promised_heartbeat: Option<Duration>,
+    /// The length of read leases. It is zero if `ozone.om.ha.raft.server.read.leader.lease.enabled` is set to false.
+    pub lease: Duration,
     /// The delay before followers learn of a commit. It is zero in a secure cluster, where each
     /// member validates tokens from its own rows and a cancellation must take effect at once.
     pub commit_news_delay: Duration,
@@ -57,7 +60,9 @@ impl Tuning {
             conf.duration(key, Duration::from_millis(default_ms), Unit::Milliseconds)
         };
         let append_bytes = conf.size("ozone.om.ratis.log.appender.queue.byte-limit", 32 << 20)?;
+        let has_lease = !conf.is_set(LEASE_ENABLED) || conf.boolean(LEASE_ENABLED, true)?;
         Ok(Self {
+            lease: if has_lease { RaftSettings::LEASE } else { Duration::ZERO },
             election_timeout: duration("ozone.om.ratis.minimum.timeout", 5_000)?,
             promised_heartbeat: (!conf.is_set("ozone.om.ratis.minimum.timeout"))
                 .then_some(RaftSettings::HEARTBEAT),
@@ -91,7 +96,7 @@ impl Tuning {
             election_timeout_min: self.election_timeout,
             election_timeout_max: self.election_timeout + ELECTION_SPREAD,
             promised_heartbeat: self.promised_heartbeat,
-            lease: RaftSettings::LEASE,
+            lease: self.lease,
             commit_news_delay: self.commit_news_delay,
             pace: self.commit_news_delay,
             segment_bytes_max: self.segment_bytes,

@@ -1,0 +1,28 @@
+"""The machine of the OM leader is paused with its clocks, and gets a read as soon as it goes on. Needs root."""
+
+import json
+import time
+
+import pytest
+
+from tests.harness.cluster import SERVICE
+from tests.harness.clusters import Clusters
+from tests.harness.deployed import deployed, machine_of
+
+pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
+
+ELECTION_SECONDS = 5
+
+
+def test_without_leases_a_paused_leader_serves_no_stale_read(clusters: Clusters) -> None:
+    cluster = deployed(clusters, {"ozone.om.ha.raft.server.read.leader.lease.enabled": False}).start_with_objects(secure=False)
+    cluster.admin.run("sh", "volume", "create", "/paused", "--namespace-quota", 1)
+    leader = cluster.leader("ozoneManagers")
+    read = (f"-Dozone.om.nodes.{SERVICE}={leader}", "sh", "volume", "info", "/paused")
+    cluster.admin.run(*read)
+    cluster.network.pause(machine_of(leader))
+    time.sleep(ELECTION_SECONDS)
+    cluster.admin.run("sh", "volume", "setquota", "--namespace-quota", 2, "/paused")
+    cluster.network.resume(machine_of(leader), was_suspended=False)
+    done = cluster.admin.attempt(*read)
+    assert done.returncode or json.loads(done.stdout)["quotaInNamespace"] == 2
