@@ -3,6 +3,7 @@
 
 pub mod abort;
 pub mod archive;
+pub mod blocks;
 mod codec;
 pub mod conversion;
 pub mod disks;

@@ -46,9 +46,8 @@ pub enum State {
 pub enum Event {
     Append,
     AllocateBlock,
+    /// Also the handover to another gateway, which goes on for the same holder with another client id.
     Sync,
-    /// Another gateway goes on for the same holder, with another client id.
-    Resume,
     Close,
     BeginRecovery,
     FinishRecovery,
@@ -78,7 +77,7 @@ impl State {
             (Closed, Event::Append) => Synced,
             (Closed, _) => return None,
             (Unsynced | Synced, Event::AllocateBlock) => self,
-            (Unsynced | Synced, Event::Sync | Event::Resume) => Synced,
+            (Unsynced | Synced, Event::Sync) => Synced,
             (Unsynced | Synced, Event::Close) => Closed,
             (Unsynced | Synced | Recovering, Event::BeginRecovery) => Recovering,
             (Unsynced | Synced | Recovering, Event::FinishRecovery) => Closed,
@@ -97,18 +96,16 @@ impl State {
 
 /// Stores an event that [`State::after`] allows in one of the keys that it changes. `client` is the id of the open key.
 pub fn record(key: &mut KeyInfo, event: Event, client: u64) {
-    let mut raise = |flag| set(&mut key.metadata, flag, Some(true.to_string()));
+    let mut mark = |name, value: &str| set(&mut key.metadata, name, Some(value.to_owned()));
     match event {
         Event::AllocateBlock => {}
-        Event::Append | Event::Sync | Event::Resume => {
-            set(&mut key.metadata, WRITER, Some(client.cast_signed().to_string()));
-        }
+        Event::Append | Event::Sync => mark(WRITER, &client.cast_signed().to_string()),
         Event::Close | Event::FinishRecovery => {
             key.metadata.retain(|pair| ![WRITER, RECOVERING, HOLDER].contains(&&*pair.key));
         }
-        Event::BeginRecovery => raise(RECOVERING),
-        Event::Delete => raise(DELETED),
-        Event::Overwrite => raise(OVERWRITTEN),
+        Event::BeginRecovery => mark(RECOVERING, "true"),
+        Event::Delete => mark(DELETED, "true"),
+        Event::Overwrite => mark(OVERWRITTEN, "true"),
     }
 }
 

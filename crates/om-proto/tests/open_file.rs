@@ -5,11 +5,10 @@ use om_proto::KeyInfo;
 use om_proto::open_file::{self, Event, Holder, State};
 
 const CLIENT: u64 = u64::MAX - 6;
-const EVENTS: [Event; 9] = [
+const EVENTS: [Event; 8] = [
     Event::Append,
     Event::AllocateBlock,
     Event::Sync,
-    Event::Resume,
     Event::Close,
     Event::BeginRecovery,
     Event::FinishRecovery,
@@ -44,7 +43,7 @@ fn an_open_key_reads_as_the_state_that_its_events_lead_to() {
 #[test]
 fn a_writer_that_has_lost_its_file_never_writes_again() {
     for state in [State::Closed, State::Recovering, State::Deleted, State::Overwritten] {
-        for event in [Event::AllocateBlock, Event::Sync, Event::Resume, Event::Close] {
+        for event in [Event::AllocateBlock, Event::Sync, Event::Close] {
             assert_eq!(state.after(event), None, "{event:?} in {state:?}");
         }
     }

@@ -562,15 +562,10 @@ pub fn keys_in(reply: &mut OmResponse) -> Vec<&mut KeyInfo> {
 /// The blocks that a client needs for lease recovery: the last visible one and the last two of the
 /// open file.
 pub fn blocks_under_recovery(reply: &mut OmResponse) -> Vec<&mut KeyLocation> {
-    fn last(key: Option<&mut KeyInfo>, count: usize) -> impl Iterator<Item = &mut KeyLocation> {
-        let list = key.and_then(|key| key.key_location_list.last_mut());
-        list.into_iter().flat_map(move |list| list.key_locations.iter_mut().rev().take(count))
-    }
     let Some(response) = reply.recover_lease_response.as_mut() else { return Vec::new() };
-    let mut blocks = Vec::new();
-    blocks.extend(last(response.key_info.as_mut(), 1));
-    blocks.extend(last(response.open_key_info.as_mut(), 2));
-    blocks
+    let open = response.open_key_info.iter_mut().filter_map(|it| it.key_location_list.last_mut());
+    let last_two = open.flat_map(|list| list.key_locations.iter_mut().rev().take(2));
+    response.key_info.iter_mut().filter_map(KeyInfo::last_block_mut).chain(last_two).collect()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(crate) use om_core::leader::rejection as error_response;
 use om_core::leader::{self, Leader, Located, RetryKey, Sender, Write, WriteKind};
 use om_core::{Namespace, OmError, Operation, rights};
 use om_proto::abort::Abort;
+use om_proto::disks::CLIENT_SUFFIX;
 use om_proto::extended::Extended;
 use om_proto::partial::is_rejection;
 use om_proto::recovery::JobStep;
@@ -28,6 +29,8 @@ struct Serving<'a> {
     service: &'a Service,
     context: &'a CallContext,
     is_s3: bool,
+    /// Whether the client is Ozonide's.
+    is_own: bool,
 }
 
 impl Leader for Serving<'_> {
@@ -75,7 +78,7 @@ impl Leader for Serving<'_> {
     }
 
     async fn locate_recovered(&self, response: Bytes) -> Bytes {
-        self.service.with_pipelines(self.context, response).await
+        self.service.with_pipelines(self.context, response, self.is_own).await
     }
 }
 
@@ -114,8 +117,9 @@ impl Service {
             is_trusted_proxy: is_trusted_proxy(context),
             step,
         };
-        let serving =
-            Serving { service: self, context, is_s3: request.s3_authentication.is_some() };
+        let is_s3 = request.s3_authentication.is_some();
+        let is_own = request.client_id.ends_with(CLIENT_SUFFIX);
+        let serving = Serving { service: self, context, is_s3, is_own };
         let reply = leader::submit(&serving, sender, operation, request).await?;
         if is_rejection(&reply) {
             Box::pin(self.raft.confirm_leadership(term)).await?;
@@ -138,7 +142,10 @@ impl Service {
             Ok(prepared) => prepared,
             Err(error) => return Ok(error_response(&request, error)),
         };
-        let merge = request.commit_key_request.as_deref().and_then(Task::after);
+        let merge = match kind {
+            WriteKind::Commit => request.commit_key_request.as_deref().and_then(Task::after),
+            _ => None,
+        };
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let reply = self.raft.propose(call, request).await;
         self.wake_services(kind);
@@ -215,8 +222,8 @@ impl Service {
     }
 
     /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
-    /// fails, the client gets an error and may retry.
-    async fn with_pipelines(&self, context: &CallContext, bytes: Bytes) -> Bytes {
+    /// fails, the client gets an error and may retry. Java's client finalizes the blocks itself in any case, so only ours gets them settled.
+    async fn with_pipelines(&self, context: &CallContext, bytes: Bytes, settles: bool) -> Bytes {
         let Ok(mut reply) = OmResponse::decoded(bytes.clone()) else { return bytes };
         let Some(recovery) = &mut reply.recover_lease_response else { return bytes };
         Box::pin(self.locations.omit_unwritten(recovery)).await;
@@ -224,6 +231,9 @@ impl Service {
         let filled = blocks.into_iter().map(|block| self.preparer.lengths.guard(block));
         match futures_util::future::try_join_all(filled).await {
             Ok(_) => {
+                if let Some(recovery) = reply.recover_lease_response.as_mut().filter(|_| settles) {
+                    self.preparer.lengths.settle(recovery).await;
+                }
                 if let Some(secured) = &self.access.secured {
                     let may_read = self.may_read_recovered(context, &reply);
                     secured.security.let_recover(&context.user, &mut reply, may_read);

@@ -17,11 +17,11 @@ use hdds_client::{
 };
 use hdds_proto::datanode::Result as Code;
 use hdds_proto::datanode::container_data_proto::State;
-use hdds_proto::hdds::LifeCycleState;
+use hdds_proto::hdds::{LifeCycleState, PipelineState};
 use hdds_types::BlockId;
 use om_core::snapshots::open_files::{self, OpenFile, Query};
 use om_core::{Failure, OmError};
-use om_proto::{KeyLocation, OmRequest, Status};
+use om_proto::{KeyLocation, OmRequest, RecoverLeaseResponse, Status, blocks};
 
 use crate::locations::Locations;
 use crate::security::Security;
@@ -31,6 +31,8 @@ use crate::tables::Tables;
 pub(crate) const CONCURRENT_FILES: usize = 16;
 /// How long a request waits for the length of one file.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the response to a lease recovery waits for the final lengths. After that, the client asks the datanodes itself.
+const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a reader waits for SCM before the datanodes of a closed container are asked too.
 const SCM_WAIT: Duration = Duration::from_millis(500);
 /// How much longer a reader waits for an SCM that answers nothing. A failover takes less.
@@ -212,6 +214,34 @@ impl SyncedLengths {
             longest_replica(&self.datanodes, &location, Replicas::All).await?
         };
         extend(block, &location, length)
+    }
+
+    /// Gives both located keys of a recovery their final blocks, if the pipeline is open and responds. Only its leader can fence the
+    /// writer, and the recovering client may be cut off from that datanode.
+    pub async fn settle(&self, recovery: &mut RecoverLeaseResponse) {
+        let (Some(visible), Some(open)) = (&mut recovery.key_info, &mut recovery.open_key_info)
+        else {
+            return;
+        };
+        let finalize = |mut block: KeyLocation| async move {
+            let state = block.pipeline.as_ref().map(|it| it.state());
+            ensure!(state == Some(PipelineState::PipelineOpen), "the pipeline is closed");
+            let location = self.authorized(&mut block.clone());
+            let length = finalize_in_pipeline(&self.datanodes, &location).await?;
+            let Some(length) = length else { return Ok(None) };
+            length.extend(&mut block.length, &mut block.block_id);
+            Ok(Some(block))
+        };
+        let written =
+            tokio::time::timeout(SETTLE_TIMEOUT, blocks::written(visible, open, finalize));
+        match written.await.context("timed out").flatten() {
+            Ok(written) if written.is_empty() => {}
+            Ok(written) => {
+                visible.set_latest_blocks(written.clone());
+                open.set_latest_blocks(written);
+            }
+            Err(error) => tracing::debug!("leaving a block for the client to finalize: {error:#}"),
+        }
     }
 
     /// The state of a block's container, the block's location, and its number of replicas.

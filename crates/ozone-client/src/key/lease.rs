@@ -6,12 +6,12 @@
 //! ```
 
 use compile_once::compile_once;
-use hdds_client::{BlockError, BlockLength, Replicas, finalize_in_pipeline, longest_replica};
+use hdds_client::{BlockError, Replicas, finalize_in_pipeline, longest_replica};
 use hdds_proto::hdds::PipelineState;
 use om_proto::inode::property::{GROWTH, Growth};
-use om_proto::open_file;
 use om_proto::{
     CommitKeyRequest, KeyArgs, KeyInfo, KeyLocation, OmRequest, RecoverLeaseRequest, Status, Type,
+    blocks, open_file,
 };
 
 use super::{Extent, Key, key_args, location};
@@ -69,17 +69,15 @@ impl OzoneClient {
     }
 
     async fn extend_to_synced(&self, info: &mut KeyInfo) -> Result<(), BlockError> {
-        let newest = info.key_location_list.last_mut();
-        let Some(last) = newest.and_then(|list| list.key_locations.last_mut()) else {
-            return Ok(());
-        };
+        let Some(last) = info.last_block_mut() else { return Ok(()) };
         let reported = last.length;
         if let Some(length) =
             longest_replica(&self.blocks, &location(last), Replicas::Reachable).await?
         {
             length.extend(&mut last.length, &mut last.block_id);
         }
-        info.data_size = info.data_size.saturating_add(last.length - reported);
+        let grown = last.length - reported;
+        info.data_size = info.data_size.saturating_add(grown);
         Ok(())
     }
 
@@ -119,104 +117,59 @@ impl OzoneClient {
         let visible = reply.key_info.ok_or(ClientError::Malformed("keyInfo"))?;
         let open = reply.open_key_info.ok_or(ClientError::Malformed("openKeyInfo"))?;
         let blocks = self.written_blocks(&visible, &open).await?;
-        match job.close_for_writer(volume, bucket, key, visible, blocks).await {
-            // Another recovery has finished first.
-            Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => Ok(false),
-            closed => closed.map(|()| true),
-        }
-    }
-
-    /// Returns the file's blocks with their final lengths. The writer may have started one more
-    /// block than its last hsync reported. That block counts only if the previous one is full,
-    /// because after a failure it repeats data of the previous one. The first block of an append never
-    /// counts before it is reported, although older Ozone Managers offer it.
-    pub(super) async fn written_blocks(
-        &self,
-        visible: &KeyInfo,
-        open: &KeyInfo,
-    ) -> Result<Vec<KeyLocation>, ClientError> {
-        let blocks = |key: &KeyInfo| {
-            key.key_location_list.last().map(|list| list.key_locations.clone()).unwrap_or_default()
+        let mut metadata = visible.metadata;
+        // Names the writer, so that the lease of a later one is not closed.
+        metadata.retain(|it| open_file::names_writer(&it.key));
+        let key_args = KeyArgs {
+            data_size: Some(blocks.iter().map(|block| block.length).sum()),
+            r#type: Some(visible.r#type),
+            factor: visible.factor,
+            ec_replication_config: visible.ec_replication_config,
+            key_locations: blocks,
+            metadata,
+            ..key_args(volume, bucket, key)
         };
-        let (mut known, allocated) = (blocks(visible), blocks(open));
-        let Some(last) = known.last_mut() else { return Ok(known) };
-        let id = last.block_id.container_block_id;
-        let mut rest = allocated.iter().skip_while(|at| at.block_id.container_block_id != id);
-        // The open key lists a block with its capacity, or with its final length if an append inherited it.
-        let listed = rest.next();
-        if listed.is_some_and(|block| block.length == last.length) {
-            return Ok(known);
-        }
-        if let Some(length) = self.final_length(last).await? {
-            length.extend(&mut last.length, &mut last.block_id);
-        }
-        let next = listed.filter(|block| block.length <= last.length).and_then(|_| rest.next());
-        // The Ozone Manager returns pipelines only for the last two blocks of the open key.
-        if let Some(next) = next.filter(|next| next.pipeline.is_some())
-            && let Some(length) = self.final_length(next).await?
-        {
-            let mut next = KeyLocation { length: 0, ..next.clone() };
-            length.extend(&mut next.length, &mut next.block_id);
-            known.push(next);
-        }
-        Ok(known)
-    }
-
-    /// Finalizes a block and returns its length. Replicas of an open pipeline may lag behind its
-    /// Raft log, so they are queried directly only if the pipeline is closed or rejects the
-    /// command. A majority of them includes one with all acknowledged data.
-    async fn final_length(&self, block: &KeyLocation) -> Result<Option<BlockLength>, BlockError> {
-        let is_open = block
-            .pipeline
-            .as_ref()
-            .is_some_and(|pipeline| pipeline.state() == PipelineState::PipelineOpen);
-        let location = location(block);
-        let is_rejection = |error: &BlockError| {
-            matches!(error, BlockError::Refused { .. } | BlockError::ContainerClosed { .. })
-        };
-        match finalize_in_pipeline(&self.blocks, &location).await {
-            Err(error) if !is_open || is_rejection(&error) => {
-                tracing::debug!(%error, block = %location.block, "failed to finalize a block");
-                longest_replica(&self.blocks, &location, Replicas::Majority).await
-            }
-            finalized => finalized,
-        }
-    }
-
-    async fn close_for_writer(
-        &self,
-        volume: &str,
-        bucket: &str,
-        key: &str,
-        visible: KeyInfo,
-        blocks: Vec<KeyLocation>,
-    ) -> Result<(), ClientError> {
-        let commit = CommitKeyRequest {
-            create_key: None,
-            reserve_block: None,
-            key_args: KeyArgs {
-                data_size: Some(blocks.iter().map(|block| block.length).sum()),
-                r#type: Some(visible.r#type),
-                factor: visible.factor,
-                ec_replication_config: visible.ec_replication_config,
-                key_locations: blocks,
-                // Names the writer, so that the lease of a later one is not closed.
-                metadata: visible
-                    .metadata
-                    .into_iter()
-                    .filter(|it| open_file::names_writer(&it.key))
-                    .collect(),
-                ..key_args(volume, bucket, key)
-            },
-            client_id: 0,
-            hsync: Some(false),
-            recovery: Some(true),
-        };
+        let (hsync, recovery) = (Some(false), Some(true));
+        let commit = CommitKeyRequest { key_args, hsync, recovery, ..CommitKeyRequest::default() };
         let request = OmRequest {
             cmd_type: Type::CommitKey.into(),
             commit_key_request: Some(Box::new(commit)),
             ..OmRequest::default()
         };
-        self.om.submit(request).await.map(drop)
+        match job.om.submit(request).await {
+            // Another recovery has finished first.
+            Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => Ok(false),
+            closed => closed.map(|_| true),
+        }
+    }
+
+    /// Returns the file's blocks with their final lengths, which an Ozonide OM has usually found already.
+    pub(super) async fn written_blocks(
+        &self,
+        visible: &KeyInfo,
+        open: &KeyInfo,
+    ) -> Result<Vec<KeyLocation>, BlockError> {
+        blocks::written(visible, open, |block| self.finalize(block)).await
+    }
+
+    /// Replicas of an open pipeline may lag behind its Raft log, so they are queried directly only if the pipeline is closed or
+    /// rejects the command. A majority of them includes one with all acknowledged data.
+    async fn finalize(&self, mut block: KeyLocation) -> Result<Option<KeyLocation>, BlockError> {
+        let is_open =
+            block.pipeline.as_ref().is_some_and(|it| it.state() == PipelineState::PipelineOpen);
+        let location = location(&block);
+        let is_rejection = |error: &BlockError| {
+            matches!(error, BlockError::Refused { .. } | BlockError::ContainerClosed { .. })
+        };
+        let length = match finalize_in_pipeline(&self.blocks, &location).await {
+            Err(error) if !is_open || is_rejection(&error) => {
+                tracing::debug!(%error, block = %location.block, "failed to finalize a block");
+                longest_replica(&self.blocks, &location, Replicas::Majority).await?
+            }
+            finalized => finalized?,
+        };
+        let Some(length) = length else { return Ok(None) };
+        length.extend(&mut block.length, &mut block.block_id);
+        Ok(Some(block))
     }
 }

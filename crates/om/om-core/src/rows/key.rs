@@ -52,11 +52,6 @@ pub fn blocks(key: &KeyInfo) -> impl Iterator<Item = &KeyLocation> {
     key.key_location_list.iter().flat_map(|list| &list.key_locations)
 }
 
-/// The blocks of the latest version, which hold the key's data.
-pub fn latest_blocks(key: &KeyInfo) -> &[KeyLocation] {
-    key.key_location_list.last().map_or(&[], |list| &list.key_locations)
-}
-
 /// The total length of blocks in bytes, without replicas and parity.
 pub fn length_of(blocks: &[KeyLocation]) -> u64 {
     blocks.iter().fold(0, |sum, block| sum.saturating_add(block.length))
@@ -64,7 +59,7 @@ pub fn length_of(blocks: &[KeyLocation]) -> u64 {
 
 /// Whether a key's blocks add up to its size. Java Ozone and earlier releases commit keys whose blocks do not.
 pub fn is_whole(key: &KeyInfo) -> bool {
-    length_of(latest_blocks(key)) == key.data_size
+    length_of(key.latest_blocks()) == key.data_size
 }
 
 /// Whether a key has no blocks.
@@ -101,6 +96,16 @@ pub mod mark {
 /// Sets a value of the key's metadata.
 pub fn set_metadata(key: &mut KeyInfo, name: &str, value: &str) {
     om_proto::metadata::set(&mut key.metadata, name, Some(value.to_owned()));
+}
+
+/// Gives the last block the length that its datanodes have reported, unless the writer has begun another block since.
+pub(crate) fn extend_last_block(key: &mut KeyInfo, measured: Option<&KeyLocation>) {
+    if let Some((last, measured)) = key.last_block_mut().zip(measured)
+        && block_of(last) == block_of(measured)
+        && measured.length > last.length
+    {
+        (last.length, last.block_id) = (measured.length, measured.block_id);
+    }
 }
 
 /// Removes from a key the blocks that another one has.

@@ -250,7 +250,7 @@ fn is_expired(
     before: u64,
     snapshots: &mut Needed,
 ) -> Result<bool, DbError> {
-    if is_upload(open) || lease::is_visible(ns, is_tree, row, open)? {
+    if is_upload(open) || (lease::OpenKey { is_tree, row, info: open }).is_visible(ns)? {
         return Ok(false);
     }
     if lease::is_hsynced(row, open) {

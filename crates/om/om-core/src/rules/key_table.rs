@@ -89,7 +89,7 @@ pub(crate) fn put_key(
         versions::stamp(ns, &mut key, (bucket, versioning), before, when);
     }
     if let Some(existing) = existing.as_ref().filter(|_| origin != Origin::Append) {
-        lease::mark_writer(ns, bucket, &row, existing, Event::Overwrite, at)?;
+        lease::mark_writer(ns, bucket, existing, Event::Overwrite, at)?;
     }
     let mut deleted_row = None;
     let superseded = match origin {
@@ -213,7 +213,7 @@ pub(crate) fn remove_key(
     when: (u64, At),
 ) -> Result<Option<KeyVersion>, Failure> {
     let row = bucket.row_of(&key);
-    lease::mark_writer(ns, bucket, &row, &key, Event::Delete, when.1)?;
+    lease::mark_writer(ns, bucket, &key, Event::Delete, when.1)?;
     ns.remove(bucket.layout.keys(), row);
     let name = key.key_name.clone();
     // A disk deletes log keys all the time, and their delete markers would hide nothing.
@@ -267,7 +267,7 @@ pub(crate) fn remove_version(
     at: At,
 ) -> Result<bool, Failure> {
     let Some(gone) = removal.remove(ns, bucket, version)? else { return Ok(false) };
-    lease::mark_writer(ns, bucket, &bucket.flat_row(&version.key), &gone, Event::Delete, at)?;
+    lease::mark_writer(ns, bucket, &gone, Event::Delete, at)?;
     let is_marker = versions::is_marker(&gone);
     discard(ns, bucket, gone, at)?;
     Ok(is_marker)

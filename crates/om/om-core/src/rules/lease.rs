@@ -40,14 +40,52 @@ pub(crate) fn is_hsynced(open_row: &str, open: &KeyInfo) -> bool {
     split_row(open_row).is_some_and(|(_, client)| open_file::writer(open) == Some(client))
 }
 
-/// Looks up the key that an open key's hsync made visible, in the table `keys`.
-pub(crate) fn visible_half(
-    ns: &Namespace<'_>,
-    keys: &Table<KeyInfo>,
-    open_row: &str,
-) -> Result<Option<KeyInfo>, DbError> {
-    let Some((row, client)) = split_row(open_row) else { return Ok(None) };
-    Ok(ns.get(keys, row.as_bytes())?.filter(|key| open_file::writer(key) == Some(client)))
+/// An open key with its row, from which its visible key is found.
+#[derive(Clone, Copy)]
+pub(crate) struct OpenKey<'a> {
+    pub is_tree: bool,
+    pub row: &'a str,
+    pub info: &'a KeyInfo,
+}
+
+impl OpenKey<'_> {
+    fn keys(&self) -> &'static Table<KeyInfo> {
+        if self.is_tree { &tables::FILE } else { &tables::KEY }
+    }
+
+    /// The key that its hsync has made visible.
+    pub fn visible_half(&self, ns: &Namespace<'_>) -> Result<Option<KeyInfo>, DbError> {
+        let Some((row, client)) = split_row(self.row) else { return Ok(None) };
+        Ok(ns.get(self.keys(), row.as_bytes())?.filter(|it| open_file::writer(it) == Some(client)))
+    }
+
+    /// The keys and versions that may have got blocks from it by an hsync.
+    pub fn sharing_blocks(&self, ns: &Namespace<'_>) -> Result<Vec<KeyInfo>, DbError> {
+        let hsynced = split_row(self.row).filter(|_| is_hsynced(self.row, self.info));
+        let Some((row, client)) = hsynced else { return Ok(Vec::new()) };
+        let mut visible = Vec::from_iter(ns.get(self.keys(), row.as_bytes())?);
+        if !self.is_tree && ns.agreed.versions {
+            visible.extend(versions::hsynced_by(ns, row.as_bytes(), client)?);
+        }
+        Ok(visible)
+    }
+
+    /// What is left to close: the visible key, or the version that a bucket keeps of it after it was deleted or overwritten.
+    pub fn unclosed(&self, ns: &Namespace<'_>) -> Result<Option<KeyInfo>, DbError> {
+        if !open_file::is_displaced(self.info) {
+            return self.visible_half(ns);
+        }
+        let is_kept = !self.is_tree && ns.has_level(FeatureLevel::INTEGRITY);
+        let mut versions = self.sharing_blocks(ns)?.into_iter().filter(|_| is_kept);
+        Ok(versions.find(|it| open_file::writer(it) == open_file::writer(self.info)))
+    }
+
+    /// Whether readers may see its blocks, so that it must be closed and not deleted.
+    pub fn is_visible(&self, ns: &Namespace<'_>) -> Result<bool, DbError> {
+        // In a flat bucket, another OM implementation may have renamed the visible key, so it is assumed to exist.
+        let is_assumed = !self.is_tree && !open_file::is_displaced(self.info);
+        Ok(is_hsynced(self.row, self.info) && (is_assumed || self.unclosed(ns)?.is_some()))
+    }
 }
 
 /// The open key of a visible key's writer, with its row.
@@ -68,17 +106,13 @@ pub(super) fn is_closed(open: &KeyInfo, block: &KeyLocation) -> bool {
         || key::blocks(open).any(|it| block_of(it) == block_of(block) && it.length == block.length)
 }
 
-fn last_block(key: &KeyInfo) -> Option<&KeyLocation> {
-    key.key_location_list.last()?.key_locations.last()
-}
-
 /// The block of a visible key that may have synced data beyond its length.
 pub(crate) fn growing_block<'k>(
     ns: &Namespace<'_>,
     bucket: &Bucket,
     visible: &'k KeyInfo,
 ) -> Result<Option<&'k KeyLocation>, DbError> {
-    let last = open_file::writer(visible).and(last_block(visible));
+    let last = open_file::writer(visible).and(visible.latest_blocks().last());
     let open = open_half(ns, bucket, visible)?;
     Ok(last.filter(|last| !open.is_some_and(|(_, open)| is_closed(&open, last))))
 }
@@ -91,7 +125,7 @@ pub(crate) fn show_to_reader(
     file: &mut KeyInfo,
 ) -> Result<(), DbError> {
     attributes::hide_xattrs(file);
-    let is_open = open_file::writer(file).is_some() && last_block(file).is_some();
+    let is_open = open_file::writer(file).is_some() && !file.latest_blocks().is_empty();
     if !is_open || growing_block(ns, bucket, file)?.is_some() {
         return Ok(());
     }
@@ -105,55 +139,6 @@ pub(crate) fn show_to_reader(
     Ok(())
 }
 
-/// Whether readers may see the blocks of an open key, so that it must be closed and not deleted.
-pub(crate) fn is_visible(
-    ns: &Namespace<'_>,
-    is_tree: bool,
-    open_row: &str,
-    open: &KeyInfo,
-) -> Result<bool, DbError> {
-    if !is_hsynced(open_row, open) {
-        return Ok(false);
-    }
-    if open_file::is_displaced(open) {
-        return Ok(!is_tree && displaced_version(ns, open_row, open)?.is_some());
-    }
-    // In a flat bucket, another OM implementation may have renamed the visible key, so it is
-    // assumed to exist.
-    Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
-}
-
-/// The version that a versioned bucket keeps of an hsynced key which was deleted or overwritten, until the leader has closed it.
-pub(crate) fn displaced_version(
-    ns: &Namespace<'_>,
-    open_row: &str,
-    open: &KeyInfo,
-) -> Result<Option<KeyInfo>, DbError> {
-    if !open_file::is_displaced(open) || !ns.has_level(FeatureLevel::INTEGRITY) {
-        return Ok(None);
-    }
-    let mut versions = sharing_blocks(ns, false, open_row, open)?.into_iter();
-    Ok(versions.find(|version| open_file::writer(version) == open_file::writer(open)))
-}
-
-/// The keys and versions that may have got blocks from an open key by an hsync.
-pub(crate) fn sharing_blocks(
-    ns: &Namespace<'_>,
-    is_tree: bool,
-    open_row: &str,
-    open: &KeyInfo,
-) -> Result<Vec<KeyInfo>, DbError> {
-    let Some((row, client)) = split_row(open_row).filter(|_| is_hsynced(open_row, open)) else {
-        return Ok(Vec::new());
-    };
-    let keys = if is_tree { &tables::FILE } else { &tables::KEY };
-    let mut visible = Vec::from_iter(ns.get(keys, row.as_bytes())?);
-    if !is_tree && ns.agreed.versions {
-        visible.extend(versions::hsynced_by(ns, row.as_bytes(), client)?);
-    }
-    Ok(visible)
-}
-
 /// Rejects the rename of an hsynced key in a flat bucket, whose open key would stay behind with the
 /// same blocks.
 ///
@@ -164,14 +149,8 @@ pub(crate) fn check_renamable(
     bucket: &Bucket,
     name: &str,
 ) -> Result<(), Failure> {
-    let row = bucket.flat_row(name);
-    let writer = ns.get(&tables::KEY, &row)?.as_ref().and_then(open_file::writer);
-    match writer {
-        Some(client) if ns.has(&tables::OPEN_KEY, &tables::with_id(&row, client))? => {
-            Err(rename_rejected(bucket, name))
-        }
-        _ => Ok(()),
-    }
+    let Some(key) = ns.get(&tables::KEY, &bucket.flat_row(name))? else { return Ok(()) };
+    open_half(ns, bucket, &key)?.map_or(Ok(()), |_| Err(rename_rejected(bucket, name)))
 }
 
 pub(crate) fn rename_rejected(bucket: &Bucket, name: &str) -> Failure {
@@ -188,23 +167,20 @@ pub(crate) fn rename_rejected(bucket: &Bucket, name: &str) -> Failure {
 pub struct ExpiredLease {
     /// The visible key, under its current full name.
     pub visible: KeyInfo,
-    client_id: u64,
-    /// A lease recovery was begun and not finished.
-    is_under_recovery: bool,
-    /// The writer may have added to the last block.
-    is_growing: bool,
+    open: KeyInfo,
 }
 
 impl ExpiredLease {
     /// The block that may be longer on the datanodes.
     pub fn last_block(&self) -> Option<&KeyLocation> {
-        last_block(&self.visible).filter(|_| self.is_growing)
+        self.visible.latest_blocks().last().filter(|last| !is_closed(&self.open, last))
     }
 
     /// The commit that closes the file with `last` in place of [`Self::last_block`]. It is rejected if the writer has
     /// reported another hsync meanwhile.
     pub fn commit(self, last: Option<KeyLocation>) -> CommitKeyRequest {
-        let Self { mut visible, client_id, is_under_recovery, .. } = self;
+        let Self { mut visible, open } = self;
+        let client_id = open_file::writer(&visible).unwrap_or_default();
         let mut blocks = visible.key_location_list.pop().unwrap_or_default().key_locations;
         if let (Some(reported), Some(last)) = (blocks.last_mut(), last) {
             *reported = last;
@@ -223,7 +199,7 @@ impl ExpiredLease {
             ..KeyArgs::default()
         };
         key::strip_pipelines_and_tokens(&mut key_args);
-        let recovery = is_under_recovery.then_some(true);
+        let recovery = open_file::is_recovering(&open).then_some(true);
         CommitKeyRequest { key_args, client_id, recovery, ..CommitKeyRequest::default() }
     }
 }
@@ -239,47 +215,47 @@ pub fn expired(
     limit: usize,
 ) -> Result<Vec<ExpiredLease>, DbError> {
     let mut expired = Vec::new();
-    for (open_keys, keys) in
-        [(&tables::OPEN_KEY, &tables::KEY), (&tables::OPEN_FILE, &tables::FILE)]
-    {
-        let (full, mut failed) = (expired.len().saturating_add(limit), Ok(()));
-        each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
-            let is_due = match open_file::is_displaced(&open) {
-                true => keys.slot == tables::KEY.slot,
-                false => open.modification_time <= before && Holder::of(&open).is_none(),
+    for is_tree in [false, true] {
+        let full = expired.len().saturating_add(limit);
+        each_open_key(ns, is_tree, b"/", |open @ OpenKey { row, info, .. }| {
+            let is_due = match open_file::is_displaced(info) {
+                true => !is_tree,
+                false => info.modification_time <= before && Holder::of(info).is_none(),
             };
-            if is_due && is_hsynced(&row, &open) {
-                failed = lease_of(ns, keys, &row, &open).map(|lease| expired.extend(lease));
+            if is_due && is_hsynced(row, info) {
+                expired.extend(lease_of(ns, &open)?);
             }
-            let is_done = failed.is_err() || expired.len() >= full;
-            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            Ok(expired.len() < full)
         })?;
-        failed?;
     }
     Ok(expired)
 }
 
-/// The lease of an hsynced open key; `None` if nothing is left to close.
-fn lease_of(
+/// Visits the open keys below a prefix for as long as `visit` returns true.
+pub(crate) fn each_open_key(
     ns: &Namespace<'_>,
-    keys: &Table<KeyInfo>,
-    row: &str,
-    open: &KeyInfo,
-) -> Result<Option<ExpiredLease>, DbError> {
-    let visible = match open_file::is_displaced(open) {
-        true => displaced_version(ns, row, open)?,
-        false => visible_half(ns, keys, row)?,
-    };
-    let Some(mut visible) = visible else { return Ok(None) };
-    let Some(client_id) = open_file::writer(&visible) else { return Ok(None) };
-    visible.key_name = match current_name(ns, &visible, &open.key_name) {
+    is_tree: bool,
+    prefix: &[u8],
+    mut visit: impl FnMut(OpenKey<'_>) -> Result<bool, DbError>,
+) -> Result<(), DbError> {
+    let table = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
+    let mut last = Ok(true);
+    each_row(ns, table, prefix, b"", |row, info| {
+        last = visit(OpenKey { is_tree, row: &row, info: &info });
+        if matches!(last, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    last.map(drop)
+}
+
+/// The lease of an hsynced open key; `None` if nothing is left to close.
+fn lease_of(ns: &Namespace<'_>, open: &OpenKey<'_>) -> Result<Option<ExpiredLease>, DbError> {
+    let Some(visible) = open.unclosed(ns)? else { return Ok(None) };
+    let key_name = match current_name(ns, &visible, &open.info.key_name) {
         Ok(Some(name)) => name,
         Ok(None) | Err(Failure::Rejected(_)) => return Ok(None),
         Err(Failure::Store(error)) => return Err(error),
     };
-    let is_under_recovery = open_file::is_recovering(open);
-    let is_growing = last_block(&visible).is_some_and(|last| !is_closed(open, last));
-    Ok(Some(ExpiredLease { visible, client_id, is_under_recovery, is_growing }))
+    Ok(Some(ExpiredLease { visible: KeyInfo { key_name, ..visible }, open: open.info.clone() }))
 }
 
 /// The full name of a file that was opened as `opened_as`; `None` if a directory above it is deleted.
@@ -319,15 +295,12 @@ pub(crate) fn current_name(
 pub fn mark_writer(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,
-    row: &[u8],
     visible: &KeyInfo,
     event: Event,
     at: At,
 ) -> Result<(), DbError> {
-    let Some(client) = open_file::writer(visible) else { return Ok(()) };
-    let row = tables::with_id(row, client);
-    if let Some(mut open) = ns.get(bucket.layout.open_keys(), &row)? {
-        open_file::record(&mut open, event, client);
+    if let Some((row, mut open)) = open_half(ns, bucket, visible)? {
+        open_file::record(&mut open, event, 0);
         open.update_id = Some(at.index);
         if crate::rules::snapshots::state_of(ns, bucket)?.is_some() {
             // A restore may give these blocks to a key again, and the expiry of this open key would

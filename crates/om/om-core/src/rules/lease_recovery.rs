@@ -13,8 +13,9 @@ use crate::rules::lease;
 /// The last block of the visible key as the open key lists it, and the block that may continue it. As in Java Ozone, none continues an
 /// empty file.
 fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation>; 2] {
-    let mut allocated = key::latest_blocks(open).iter();
-    let last = key::latest_blocks(visible)
+    let mut allocated = open.latest_blocks().iter();
+    let last = visible
+        .latest_blocks()
         .last()
         .and_then(|last| allocated.find(|it| block_of(it) == block_of(last)));
     let marked = open_file::discontinuity(open);
@@ -32,7 +33,7 @@ fn begins_append(visible: &KeyInfo, open: &KeyInfo, [listed, next]: [&KeyLocatio
     // A block that Ozone's own writer has filled looks closed too, and is continued as in Java Ozone. It is listed as it was allocated.
     let is_inherited =
         listed.length != next.length || listed.block_id.block_commit_sequence_id() > 0;
-    key::latest_blocks(visible).last().is_some_and(|last| lease::is_closed(open, last))
+    visible.latest_blocks().last().is_some_and(|last| lease::is_closed(open, last))
         && (is_inherited || Holder::of(open).is_some())
 }
 
@@ -42,8 +43,7 @@ pub(crate) fn hide_other_blocks(visible: &KeyInfo, open: &mut KeyInfo) {
         return open.key_location_list.clone_from(&visible.key_location_list);
     }
     let [_, next] = boundary(visible, open);
-    let shown: FxHashSet<_> =
-        key::latest_blocks(visible).iter().chain(next).map(block_of).collect();
+    let shown: FxHashSet<_> = visible.latest_blocks().iter().chain(next).map(block_of).collect();
     for list in &mut open.key_location_list {
         list.key_locations.retain(|block| shown.contains(&block_of(block)));
     }
@@ -51,7 +51,7 @@ pub(crate) fn hide_other_blocks(visible: &KeyInfo, open: &mut KeyInfo) {
 
 /// Takes back what the commit of a recovery adds to a closed block, or behind a block that is not full.
 pub(crate) fn correct_commit(visible: &KeyInfo, open: &KeyInfo, args: &mut KeyArgs) {
-    let (synced, blocks) = (key::latest_blocks(visible), &mut args.key_locations);
+    let (synced, blocks) = (visible.latest_blocks(), &mut args.key_locations);
     // The commit of a recovery that began with another file is rejected later.
     let Some(last) = synced.last() else { return };
     if !blocks.iter().take(synced.len()).map(block_of).eq(synced.iter().map(block_of)) {

@@ -68,7 +68,7 @@ impl Locations {
     /// The last block of a key, if readers take its length from the replicas and these may be behind.
     pub(crate) fn doubtful_block<'a>(&self, key: &'a mut KeyInfo) -> Option<&'a mut KeyLocation> {
         open_file::writer(key)?;
-        let last = key.key_location_list.last_mut()?.key_locations.last_mut()?;
+        let last = key.last_block_mut()?;
         self.cache.lock().may_be_behind(container_of(last)).then_some(last)
     }
 

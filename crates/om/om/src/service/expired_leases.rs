@@ -19,17 +19,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Clients renew after half of the soft limit, so their leases survive a pause of the OM up to the other half.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
-pub(super) async fn close(
-    context: &Context,
-    lengths: &SyncedLengths,
-    before: u64,
-    limit: usize,
-) -> Result<usize, Stopped> {
-    let files = context.tables.plan(move |ns| lease::expired(ns, before, limit)).await?;
-    Ok(close_all(context, lengths, files).await)
-}
-
 /// Closes the files of HDFS clients that no longer renew their leases, until `stop` is cancelled.
 pub async fn close_abandoned(
     context: Context,
@@ -45,7 +34,7 @@ pub async fn close_abandoned(
         }
         drop(tables);
         let files = context.tables.plan(move |ns| lease::abandoned(ns, now)).await?;
-        Ok::<_, Stopped>(close_all(&context, &lengths, files).await)
+        Ok::<_, Stopped>(close(&context, &lengths, files).await)
     };
     let (mut pauses, mut busy) = (PauseDetector::new(context.now().earliest_ms()), Duration::ZERO);
     while stop.run_until_cancelled(aligned_timers::tick(CHECK_INTERVAL)).await.is_some() {
@@ -69,7 +58,12 @@ pub async fn close_abandoned(
     }
 }
 
-async fn close_all(context: &Context, lengths: &SyncedLengths, files: Vec<ExpiredLease>) -> usize {
+/// Returns how many it has closed.
+pub(super) async fn close(
+    context: &Context,
+    lengths: &SyncedLengths,
+    files: Vec<ExpiredLease>,
+) -> usize {
     let closed = stream::iter(files).map(|file| async move {
         let key = &file.visible;
         let key = format!("/{}/{}/{}", key.volume_name, key.bucket_name, key.key_name);

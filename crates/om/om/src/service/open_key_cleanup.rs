@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use om_core::deletion;
+use om_core::{deletion, lease};
 use om_proto::{OmRequest, Type};
 use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
@@ -59,7 +59,8 @@ async fn round(context: &Context, lengths: &SyncedLengths) -> Result<usize, Stop
         metrics.deleted.add(keys as u64);
     }
     let (before, limit) = limits(context, context.settings.lease_hard_limit);
-    let closed = expired_leases::close(context, lengths, before, limit).await?;
+    let files = context.tables.plan(move |ns| lease::expired(ns, before, limit)).await?;
+    let closed = expired_leases::close(context, lengths, files).await;
     metrics.hsync_cleaned.add(closed as u64);
     expired += closed;
     metrics.cleaned.add(expired as u64);

@@ -163,7 +163,7 @@ fn is_of(name: &str, properties: &[Property]) -> bool {
 
 /// Completes the key that an append commits. Only new bytes make it lose what describes the old ones.
 pub(in crate::command) fn settle_content(file: &mut KeyInfo, before: &KeyInfo) {
-    let [blocks, old] = [&*file, before].map(|it| key::latest_blocks(it).iter().map(key::block_of));
+    let [blocks, old] = [&*file, before].map(|it| it.latest_blocks().iter().map(key::block_of));
     if file.data_size == before.data_size && blocks.eq(old) {
         file.key_location_list.clone_from(&before.key_location_list);
         // The close sets the modification time, from which the ETag may derive.

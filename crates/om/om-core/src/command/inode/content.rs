@@ -144,7 +144,7 @@ impl Edit<'_, '_, '_> {
         }
         append::forget_content(&mut file);
         (file.data_size, file.modification_time) =
-            (key::length_of(key::latest_blocks(&file)), self.stamp.now);
+            (key::length_of(file.latest_blocks()), self.stamp.now);
         self.put_edited(Inode::File(file.into()));
         Ok(())
     }
@@ -199,13 +199,13 @@ impl Edit<'_, '_, '_> {
         let mut file = existing_file(target)?.clone();
         for source in sources {
             let source = existing_file(source)?;
-            if key::length_of(key::latest_blocks(&file)) == 0 {
+            if key::length_of(file.latest_blocks()) == 0 {
                 replication::write_to(replication::of_stored(source), &mut file);
             }
             if replication::of_stored(source) != replication::of_stored(&file) {
                 return super::conflict(target);
             }
-            crate::command::key::open::append(&mut file, key::latest_blocks(source).to_vec());
+            crate::command::key::open::append(&mut file, source.latest_blocks().to_vec());
             self.tx.ns.remove(&tables::FILE, self.bucket.row_of(source));
         }
         // An OM restore may have taken bytes from the file that these now replace.

@@ -119,7 +119,7 @@ impl Call<'_> {
         });
         let open = lease::open_half(self.ns, self.bucket, file)?;
         let writer = open_file::writer(file).unwrap_or_default();
-        let is_writable = |open: &KeyInfo| State::of(open, writer).after(Event::Resume).is_some();
+        let is_writable = |open: &KeyInfo| State::of(open, writer).after(Event::Sync).is_some();
         let Some((_, open)) = open.filter(|(_, open)| is_held && is_writable(open)) else {
             return rejected(
                 Status::KeyAlreadyClosed,
@@ -188,16 +188,13 @@ impl Edit<'_, '_, '_> {
         });
         for half in [&mut file, &mut open] {
             holder.iter().for_each(|it| it.write_to(&mut half.metadata));
-            open_file::record(half, Event::Resume, self.stamp.writer);
+            open_file::record(half, Event::Sync, self.stamp.writer);
         }
         (file.update_id, open.modification_time) = (Some(self.tx.at.index), self.stamp.now);
         self.tx.ns.remove(&tables::OPEN_FILE, row);
-        self.tx.ns.put_new(
-            &tables::OPEN_FILE,
-            tables::with_id(&self.bucket.row_of(&file), self.stamp.writer),
-            &open,
-        );
-        self.tx.ns.put(&tables::FILE, self.bucket.row_of(&file), &file);
+        let row = self.bucket.row_of(&file);
+        self.tx.ns.put_new(&tables::OPEN_FILE, tables::with_id(&row, self.stamp.writer), &open);
+        self.tx.ns.put(&tables::FILE, row, &file);
         self.reply_opened(path, &file, 0);
         self.tx.reply.recover_lease_response = Some(recover_lease::response(file, open));
         Ok(())

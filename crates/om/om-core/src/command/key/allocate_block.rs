@@ -1,7 +1,7 @@
 //! `AllocateBlock`: adds a block to an open key.
 
 use om_proto::open_file::{self, Event, State};
-use om_proto::{AllocateBlockRequest, AllocateBlockResponse, KeyInfo, KeyLocation, Status};
+use om_proto::{AllocateBlockRequest, AllocateBlockResponse, KeyLocation, Status};
 
 use super::open;
 use crate::FeatureLevel;
@@ -59,7 +59,8 @@ impl Write for AllocateBlockRequest {
             matches!(&walk.leaf, Leaf::File(it) if lease::is_reported(it, self.client_id));
         let freed =
             if is_reported { Amount::default() } else { open::replaced(&bucket, &walk.leaf) };
-        let size = if skips_some || is_reported { 0 } else { allocated_bytes(&key) };
+        // Another client has filled its earlier blocks, unless it reports failures. Then only the commit reveals how much it wrote.
+        let size = if skips_some || is_reported { 0 } else { key::length_of(key.latest_blocks()) };
         let more = Amount { bytes: replication.replicated_size(size + 1).cast_signed(), names: 0 };
         quota::check(tx.ns, &bucket.info, more, freed)?;
 
@@ -80,12 +81,4 @@ impl Write for AllocateBlockRequest {
         tx.reply.allocate_block_response = Some(Box::new(response));
         Ok(())
     }
-}
-
-/// The total length of an open key's allocated blocks. A client that requests another block has
-/// filled the earlier ones, unless it reports failures; then only the commit reveals how much it
-/// wrote.
-fn allocated_bytes(key: &KeyInfo) -> u64 {
-    let latest = key.key_location_list.last();
-    latest.map_or(0, |list| list.key_locations.iter().map(|block| block.length).sum())
 }

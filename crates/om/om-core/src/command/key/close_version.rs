@@ -7,7 +7,8 @@ use crate::error::Failure;
 use crate::namespace::layout::Bucket;
 use crate::rows::key::{self, block_of};
 use crate::rows::tables;
-use crate::rules::{lease, versions};
+use crate::rules::lease::OpenKey;
+use crate::rules::versions;
 
 /// Returns whether the commit was one for such a version.
 pub(super) fn apply(
@@ -21,21 +22,16 @@ pub(super) fn apply(
         return Ok(false);
     }
     let open_row = tables::with_id(&bucket.flat_row(&args.key_name), commit.client_id);
-    let Some(mut open) = tx.ns.get(&tables::OPEN_KEY, &open_row)? else { return Ok(false) };
-    let version = lease::displaced_version(tx.ns, &String::from_utf8_lossy(&open_row), &open)?;
-    let Some(mut version) = version else { return Ok(false) };
-    if !key::latest_blocks(&version)
-        .iter()
-        .map(block_of)
-        .eq(args.key_locations.iter().map(block_of))
-    {
+    let open = tx.ns.get(&tables::OPEN_KEY, &open_row)?.filter(open_file::is_displaced);
+    let Some(mut open) = open else { return Ok(false) };
+    let displaced =
+        OpenKey { is_tree: false, row: &String::from_utf8_lossy(&open_row), info: &open };
+    let Some(mut version) = displaced.unclosed(tx.ns)? else { return Ok(false) };
+    if !version.latest_blocks().iter().map(block_of).eq(args.key_locations.iter().map(block_of)) {
         return Ok(false);
     }
-    let last = version.key_location_list.last_mut().and_then(|list| list.key_locations.last_mut());
-    if let Some((last, measured)) = last.zip(args.key_locations.last()) {
-        (last.length, last.block_id) = (last.length.max(measured.length), measured.block_id);
-    }
-    version.data_size = key::length_of(key::latest_blocks(&version));
+    key::extend_last_block(&mut version, args.key_locations.last());
+    version.data_size = key::length_of(version.latest_blocks());
     version.metadata.retain(|pair| !open_file::is_mark(&pair.key));
     // The open key expires with the blocks that are left.
     key::remove_shared_blocks(&mut open, &version);

@@ -66,7 +66,7 @@ impl Write for CommitKeyRequest {
             return Ok(());
         }
         let mut rows = Rows::read(&self, tx.ns, &bucket, tx.at)?;
-        let (lease, is_own) = (Lease::of(&self), rows.synced().is_some());
+        let (event, is_hsync, is_own) = (event_of(&self), self.hsync(), rows.synced().is_some());
         rows.check_conditions(&self.key_args, tx.ns)?;
         let mut is_copy = ObjectOperation::is_copy(&rows.open, tx);
         let umask = inheritance::take_umask(tx.ns, &mut rows.open);
@@ -75,7 +75,7 @@ impl Write for CommitKeyRequest {
         }
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
             rows.check_data(&self, &bucket)?;
-            if lease.is_hsync {
+            if is_hsync {
                 epoch::confirm_lease(tx.ns, &rows.open_row, &rows.open, tx.at)?;
             }
             rows.refresh(&mut self, &bucket);
@@ -93,13 +93,14 @@ impl Write for CommitKeyRequest {
         let full_name = args.key_name.clone();
         let now = args.modification_time;
         // In HDFS, the modification time changes when a file is closed.
-        args.modification_time.take_if(|_| lease.is_hsync && Holder::of(&open).is_some());
-        let first_hsync = lease.is_hsync && open_file::writer(&open) != Some(writer);
+        args.modification_time.take_if(|_| is_hsync && Holder::of(&open).is_some());
+        let first_hsync = is_hsync && open_file::writer(&open) != Some(writer);
         if first_hsync {
             open_file::record(&mut open, Event::Sync, writer);
         }
         let still_open = first_hsync.then(|| open.clone());
-        let is_abandoned = lease.is_recovery || args.expected_data_generation.is_some();
+        let is_abandoned =
+            event == Event::FinishRecovery || args.expected_data_generation.is_some();
         // The datanodes have acknowledged its data already, so a full quota must not keep such a file open.
         tx.ns.is_quota_waived =
             is_acknowledged || is_abandoned && is_own && tx.ns.has_level(FeatureLevel::INTEGRITY);
@@ -110,10 +111,9 @@ impl Write for CommitKeyRequest {
         // A writer that closes an empty key has written nothing. One whose lease was recovered or has expired may have.
         let has_data =
             key.data_size > 0 || is_abandoned && tx.ns.has_level(FeatureLevel::INTEGRITY);
-        let unused =
-            if lease.is_hsync || !has_data { None } else { written::pseudo_key(unused, &key) };
-        if !lease.is_hsync {
-            open_file::record(&mut key, lease.event(), writer);
+        let unused = if is_hsync || !has_data { None } else { written::pseudo_key(unused, &key) };
+        if !is_hsync {
+            open_file::record(&mut key, event, writer);
             tx.ns.remove(bucket.layout.open_keys(), open_row);
         } else if let Some(mut open) = still_open {
             open.modification_time = now.unwrap_or(open.modification_time);
@@ -162,11 +162,11 @@ impl Rows {
         bucket: &Bucket,
         at: At,
     ) -> Result<Self, Failure> {
-        let (args, lease) = (&commit.key_args, Lease::of(commit));
+        let (args, client) = (&commit.key_args, commit.client_id);
         let walk = bucket.walk(ns, &args.key_name, false)?;
         // A synced file can be closed even if the marker of its directory has been deleted.
         let is_synced =
-            matches!(&walk.leaf, Leaf::File(file) if open_file::writer(file) == Some(lease.client));
+            matches!(&walk.leaf, Leaf::File(file) if open_file::writer(file) == Some(client));
         if !(is_synced && ns.has_level(FeatureLevel::INTEGRITY)) {
             check_path(ns, bucket, &walk, &args.key_name)?;
         }
@@ -175,9 +175,15 @@ impl Rows {
             Leaf::File(existing) => Some(existing),
             Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
         };
-        let writer = lease.writer(existing.as_ref(), &row)?;
+        // A lease recovery closes the open key of the last hsync.
+        let recovered = existing.as_ref().filter(|_| commit.recovery());
+        let Some(writer) = recovered.map_or(Some(client), open_file::writer) else {
+            let row = String::from_utf8_lossy(&row);
+            let message = format!("Failed to recovery key, as {row} is already closed");
+            return Err(Failure::new(Status::KeyAlreadyClosed, message));
+        };
         let open_row = tables::with_id(&row, writer);
-        let open = lease.check(ns.get(bucket.layout.open_keys(), &open_row)?, &open_row, args)?;
+        let open = admit(commit, ns.get(bucket.layout.open_keys(), &open_row)?, &open_row)?;
         Ok(Self { row, existing, writer, open_row, open })
     }
 
@@ -212,7 +218,9 @@ impl Rows {
                 format!("Failed to commit key {name}: its bucket was deleted after it was opened");
             return Err(OmError::new(Status::KeyNotFound, message));
         }
-        if commit.recovery() && !self.is_recovered_by(commit) {
+        // Ozonide's client names the writer whose lease it recovers; Java Ozone's does not.
+        let is_other = open_file::writer_in(&args.metadata).is_some_and(|it| it != self.writer);
+        if commit.recovery() && (is_other || !open_file::is_recovering(&self.open)) {
             let message = format!(
                 "Failed to recover key {name}: its lease has already ended, and another writer has opened it"
             );
@@ -220,7 +228,7 @@ impl Rows {
         }
         written::check(&self.open, args, commit.hsync())?;
         let Some(key) = self.synced() else { return Ok(()) };
-        let synced = key.data_size.min(key::length_of(key::latest_blocks(key)));
+        let synced = key.data_size.min(key::length_of(key.latest_blocks()));
         let length = key::length_of(&args.key_locations);
         if length < synced {
             let message = format!(
@@ -229,12 +237,6 @@ impl Rows {
             return Err(OmError::new(Status::InvalidRequest, message));
         }
         Ok(())
-    }
-
-    /// Whether a lease recovery may have begun with this open key. Ozonide's client names the writer; Java Ozone's does not.
-    fn is_recovered_by(&self, commit: &CommitKeyRequest) -> bool {
-        let named = open_file::writer_in(&commit.key_args.metadata);
-        open_file::is_recovering(&self.open) && named.is_none_or(|it| it == self.writer)
     }
 
     /// An owner's overwrite keeps the ACL that the key has now: a snapshot restore may have changed it, or an edit while the key
@@ -319,68 +321,38 @@ fn has_folder(ns: &Namespace<'_>, bucket: &Bucket, walk: &Walk) -> Result<bool, 
     }
 }
 
-/// The client that commits, and whether the commit is an hsync or a lease recovery.
-struct Lease {
-    client: u64,
-    is_hsync: bool,
-    is_recovery: bool,
+fn event_of(commit: &CommitKeyRequest) -> Event {
+    match (commit.recovery(), commit.hsync()) {
+        (true, _) => Event::FinishRecovery,
+        (false, true) => Event::Sync,
+        (false, false) => Event::Close,
+    }
 }
 
-impl Lease {
-    fn of(commit: &CommitKeyRequest) -> Self {
-        Self { client: commit.client_id, is_hsync: commit.hsync(), is_recovery: commit.recovery() }
-    }
-
-    fn event(&self) -> Event {
-        match (self.is_recovery, self.is_hsync) {
-            (true, _) => Event::FinishRecovery,
-            (false, true) => Event::Sync,
-            (false, false) => Event::Close,
-        }
-    }
-
-    /// The client id of the open key to commit. A lease recovery closes the open key of the last
-    /// hsync.
-    fn writer(&self, existing: Option<&KeyInfo>, row: &[u8]) -> Result<u64, OmError> {
-        let Some(existing) = existing.filter(|_| self.is_recovery) else { return Ok(self.client) };
-        open_file::writer(existing).ok_or_else(|| {
-            let row = String::from_utf8_lossy(row);
-            let message = format!("Failed to recovery key, as {row} is already closed");
-            OmError::new(Status::KeyAlreadyClosed, message)
-        })
-    }
-
-    /// Returns the open key, or an error if it is missing, deleted, overwritten or under another
-    /// client's lease recovery.
-    fn check(
-        &self,
-        open: Option<KeyInfo>,
-        open_row: &[u8],
-        args: &KeyArgs,
-    ) -> Result<KeyInfo, OmError> {
-        let row = String::from_utf8_lossy(open_row);
-        let Some(open) = open else {
-            let failure = match self.event() {
-                Event::FinishRecovery => "Failed to recovery key, as",
-                Event::Sync => "Failed to hsync key, as",
-                _ => om_proto::rejections::NO_KEY_TO_COMMIT,
-            };
-            let message = format!("{failure} {row} entry is not found in the OpenKey table");
-            return Err(OmError::new(Status::KeyNotFound, message));
+/// Returns the open key, or an error if it is missing, deleted, overwritten or under another client's lease recovery.
+fn admit(commit: &CommitKeyRequest, open: Option<KeyInfo>, row: &[u8]) -> Result<KeyInfo, OmError> {
+    let (row, event) = (String::from_utf8_lossy(row), event_of(commit));
+    let Some(open) = open else {
+        let failure = match event {
+            Event::FinishRecovery => "Failed to recovery key, as",
+            Event::Sync => "Failed to hsync key, as",
+            _ => om_proto::rejections::NO_KEY_TO_COMMIT,
         };
-        match State::of(&open, self.client) {
-            state if state.after(self.event()).is_some() => Ok(open),
-            State::Recovering => Err(OmError::new(
-                Status::KeyUnderLeaseRecovery,
-                format!(
-                    "Cannot commit key {row} with leaseRecovery metadata while recovery flag is not set in request"
-                ),
-            )),
-            _ => Err(OmError::new(
-                Status::KeyNotFound,
-                format!("Open Key {} is already deleted/overwritten", args.key_name),
-            )),
-        }
+        let message = format!("{failure} {row} entry is not found in the OpenKey table");
+        return Err(OmError::new(Status::KeyNotFound, message));
+    };
+    match State::of(&open, commit.client_id) {
+        state if state.after(event).is_some() => Ok(open),
+        State::Recovering => Err(OmError::new(
+            Status::KeyUnderLeaseRecovery,
+            format!(
+                "Cannot commit key {row} with leaseRecovery metadata while recovery flag is not set in request"
+            ),
+        )),
+        _ => Err(OmError::new(
+            Status::KeyNotFound,
+            format!("Open Key {} is already deleted/overwritten", commit.key_args.key_name),
+        )),
     }
 }
 

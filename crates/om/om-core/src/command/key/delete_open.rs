@@ -50,14 +50,12 @@ fn delete(
     let mut by_name: BTreeMap<String, Writers> = BTreeMap::new();
     for row in group.keys.into_iter().map(|open| open.name) {
         let Some(open) = tx.ns.get(open_keys, row.as_bytes())? else { continue };
+        let expired = lease::OpenKey { is_tree, row: &row, info: &open };
         // The key's first hsync may have been applied after the leader selected it.
-        if lease::is_visible(tx.ns, is_tree, &row, &open)? {
+        if expired.is_visible(tx.ns)? {
             continue;
         }
-        let visible = match &bucket {
-            Some(_) => lease::sharing_blocks(tx.ns, is_tree, &row, &open)?,
-            None => Vec::new(),
-        };
+        let visible = if bucket.is_some() { expired.sharing_blocks(tx.ns)? } else { Vec::new() };
         tx.ns.remove(open_keys, row.into_bytes());
         if let Some(bucket) = &bucket {
             let when = (open.modification_time, tx.at);

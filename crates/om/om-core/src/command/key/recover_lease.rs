@@ -7,18 +7,11 @@ use om_proto::open_file::{self, Event, State};
 use om_proto::{KeyInfo, RecoverLeaseRequest, RecoverLeaseResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
-use crate::error::{Failure, OmError};
+use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::rows::{attributes, tables};
 use crate::rules::{lease, lease_recovery};
-
-/// An hsynced file: its visible key, its open key and the open key's row.
-struct OpenFile {
-    visible: KeyInfo,
-    open: KeyInfo,
-    open_row: Vec<u8>,
-}
 
 impl Write for RecoverLeaseRequest {
     fn prepare(
@@ -38,8 +31,8 @@ impl Write for RecoverLeaseRequest {
         self.key_name = Some(bucket.new_key_name(self.key_name())?);
         // Only the leader may read the clock, so it checks the soft limit and logs the request with
         // `force` set.
-        let file = find(ns, &bucket, self.key_name())?;
-        if !self.force() && !lease::may_take_over(ns, &file.open, caller)? {
+        let (_, open, _) = find(ns, &bucket, self.key_name())?;
+        if !self.force() && !lease::may_take_over(ns, &open, caller)? {
             let message = format!(
                 "Open Key {} updated recently and is inside soft limit period",
                 self.key_name()
@@ -54,7 +47,7 @@ impl Write for RecoverLeaseRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let bucket = tx.ns.bucket(self.volume_name(), self.bucket_name())?;
-        let OpenFile { visible, mut open, open_row } = find(tx.ns, &bucket, self.key_name())?;
+        let (visible, mut open, open_row) = find(tx.ns, &bucket, self.key_name())?;
         if !open_file::is_recovering(&open) {
             open_file::record(&mut open, Event::BeginRecovery, 0);
             open.update_id = Some(tx.at.index);
@@ -75,40 +68,42 @@ pub(crate) fn response(visible: KeyInfo, mut open: KeyInfo) -> Box<RecoverLeaseR
     })
 }
 
+/// The visible key of an hsynced file, its open key and the open key's row.
+type OpenFile = (KeyInfo, KeyInfo, Vec<u8>);
+
 fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Failure> {
-    let rejected = |status, message: String| OmError::new(status, message);
     let walk = bucket.walk(ns, name, false)?;
     if !walk.missing.is_empty() {
         let message = format!("Cannot recover file : {name} as parent directory doesn't exist");
-        return Err(rejected(Status::DirectoryNotFound, message).into());
+        return Err(Failure::new(Status::DirectoryNotFound, message));
     }
     let visible = match walk.leaf {
         Leaf::File(visible) => visible,
         Leaf::Folder(_) => {
             let what = "as there is already directory in the given path";
             let message = format!("Can not create file: {name} {what}");
-            return Err(rejected(Status::NotAFile, message).into());
+            return Err(Failure::new(Status::NotAFile, message));
         }
         Leaf::Free | Leaf::BelowFile(_) => {
             let message = format!("Key:{name} not found in keyTable.");
-            return Err(rejected(Status::KeyNotFound, message).into());
+            return Err(Failure::new(Status::KeyNotFound, message));
         }
     };
     let Some(writer) = open_file::writer(&visible) else {
         let message = format!("Key: {name} is already closed");
-        return Err(rejected(Status::KeyAlreadyClosed, message).into());
+        return Err(Failure::new(Status::KeyAlreadyClosed, message));
     };
     let open_row = tables::with_id(&bucket.row_of(&visible), writer);
     let Some(open) = ns.get(bucket.layout.open_keys(), &open_row)? else {
         let row = String::from_utf8_lossy(&open_row);
         let message = format!("Open Key {row} not found in openKeyTable");
-        return Err(rejected(Status::KeyNotFound, message).into());
+        return Err(Failure::new(Status::KeyNotFound, message));
     };
     if State::of(&open, writer).after(Event::BeginRecovery).is_none() {
         let message = format!("Open Key {name} is already deleted");
-        return Err(rejected(Status::KeyNotFound, message).into());
+        return Err(Failure::new(Status::KeyNotFound, message));
     }
-    Ok(OpenFile { visible, open, open_row })
+    Ok((visible, open, open_row))
 }
 
 /// Drops all block lists of a key except the latest.

@@ -14,13 +14,12 @@ pub(crate) fn check(open: &KeyInfo, args: &KeyArgs, is_hsync: bool) -> Result<()
         let message = format!("Failed to commit key {}: {cause}", args.key_name);
         Err(OmError::new(Status::InvalidRequest, message))
     };
-    let common = common_prefix(key::latest_blocks(open), &args.key_locations);
-    let mut allocated: FxHashSet<_> =
-        key::latest_blocks(open)[common..].iter().map(block_of).collect();
+    let common = common_prefix(open.latest_blocks(), &args.key_locations);
+    let mut allocated: FxHashSet<_> = open.latest_blocks()[common..].iter().map(block_of).collect();
     let mut written =
         args.key_locations[common..].iter().filter(|block| block.length > 0).map(block_of);
     if let Some((container, local)) = written.find(|block| !allocated.remove(block)) {
-        if key::latest_blocks(open).iter().any(|block| block_of(block) == (container, local)) {
+        if open.latest_blocks().iter().any(|block| block_of(block) == (container, local)) {
             return failed(format!("it lists block {local} of container {container} twice"));
         }
         return failed(format!(

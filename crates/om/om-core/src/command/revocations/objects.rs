@@ -240,7 +240,7 @@ impl Object for KeyInfo {
             return later.object_id;
         }
         let [first, later_first] =
-            [self, later].map(|it| key::latest_blocks(it).first().map(key::block_of));
+            [self, later].map(|it| it.latest_blocks().first().map(key::block_of));
         let replication = |it: &Self| (it.factor, it.ec_replication_config.clone());
         let is_converted =
             self.data_size == later.data_size && replication(self) != replication(later);

@@ -303,7 +303,7 @@ fn a_recovery_adds_nothing_to_an_append_that_has_reported_no_block() {
         let shown = om.ok(keys::recover("log", true)).recover_lease_response.unwrap();
         assert_eq!(open_keys::local_ids(&shown.open_key_info.unwrap()), before, "{size}");
 
-        let mut blocks = crate::rows::key::latest_blocks(&shown.key_info.unwrap()).to_vec();
+        let mut blocks = shown.key_info.unwrap().latest_blocks().to_vec();
         blocks.extend(allocated.key_location.filter(|_| size > 0));
         let mut close = commit("log", 0, crate::rows::key::length_of(&blocks), blocks);
         close.commit_key_request.as_mut().unwrap().recovery = Some(true);

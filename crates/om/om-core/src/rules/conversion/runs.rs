@@ -141,7 +141,7 @@ impl Task {
         let file = file_of(ns, &bucket, &change.path)?.filter(|_| may_replace(ns, &bucket));
         let Some(file) = file else { return Ok(None) };
         let Some((index, _)) = block_cut_by(&file, length) else { return Ok(None) };
-        let block = &key::latest_blocks(&file)[index];
+        let block = &file.latest_blocks()[index];
         let goal = Goal::Trim { block: block_of(block), stored: block.length };
         Ok(Some(Self::new(&change.volume, &change.bucket, &change.path, goal)))
     }
@@ -156,7 +156,7 @@ impl Task {
             return Ok(None);
         }
         let Some(mut key) = file_of(ns, &bucket, &self.name)? else { return Ok(None) };
-        let (blocks, stored) = (key::latest_blocks(&key), replication::of_stored(&key));
+        let (blocks, stored) = (key.latest_blocks(), replication::of_stored(&key));
         let (mut target, mut boundary) = (stored, None);
         let range = match self.goal {
             Goal::Merge => attributes::growth(&key).and_then(|growth| {
@@ -263,13 +263,13 @@ pub(crate) fn block_to_split(
     let must_split = file.ec_replication_config.is_some()
         || may_replace(ns, bucket)
             && bucket.info.quota_in_bytes.is_some_and(|quota| quota > quota::UNLIMITED)
-            && is_in_snapshot(ns, bucket, file, &key::latest_blocks(file)[index])?;
+            && is_in_snapshot(ns, bucket, file, &file.latest_blocks()[index])?;
     Ok(must_split.then_some((index, offset)))
 }
 
 /// The block that a truncate to `length` would shorten, and its new length.
 fn block_cut_by(file: &KeyInfo, length: u64) -> Option<(usize, u64)> {
-    block_at(key::latest_blocks(file), length).filter(|(_, offset)| *offset > 0)
+    block_at(file.latest_blocks(), length).filter(|(_, offset)| *offset > 0)
 }
 
 /// The replication config that a concat gives its result: that of most bytes. `None` if the files differ in more than a conversion would
@@ -330,7 +330,7 @@ fn writer_obstacle(
     let state = lease::open_half(ns, bucket, file)?.map(|(_, open)| State::of(&open, client));
     let can_follow = state == Some(State::Synced)
         && attributes::growth(file).is_some()
-        && range.end < key::latest_blocks(file).len()
+        && range.end < file.latest_blocks().len()
         && target == replication::of_stored(file);
     Ok((!can_follow).then_some("it is open for writing"))
 }
@@ -338,7 +338,7 @@ fn writer_obstacle(
 /// Gives the commit of a writer the blocks that its `visible` key has before the last one, which no merge replaces.
 pub(crate) fn follow_merges(visible: &KeyInfo, listed: &mut Vec<KeyLocation>) {
     if attributes::growth(visible).is_some()
-        && let Some((last, earlier)) = key::latest_blocks(visible).split_last()
+        && let Some((last, earlier)) = visible.latest_blocks().split_last()
         && let Some(index) = listed.iter().position(|it| block_of(it) == block_of(last))
         && key::length_of(&listed[..index]) == key::length_of(earlier)
     {
@@ -357,7 +357,7 @@ pub(super) fn replace(
 ) -> Result<(KeyInfo, KeyInfo), Failure> {
     let changed = || conflict("it has changed");
     let mut file = file_of(ns, bucket, name)?.ok_or_else(changed)?;
-    let (blocks, stored) = (key::latest_blocks(&file), replication::of_stored(&file));
+    let (blocks, stored) = (file.latest_blocks(), replication::of_stored(&file));
     let start = blocks.iter().position(|it| old.first().map(block_of) == Some(block_of(it)));
     let range = start.map(|start| start..start + old.len()).ok_or_else(changed)?;
     // The block of a trim is listed with its stored length.

@@ -1,16 +1,14 @@
 //! The leases of HDFS clients. Both rows of such a file name its holder, who renews the lease, and whose gateway finds the file by
 //! its id after a rename.
 
-use std::ops::ControlFlow;
-
 use om_proto::open_file::{self, Holder};
 use om_proto::{CommitKeyRequest, KeyInfo};
 use ozone_db::DbError;
 
-use super::{ExpiredLease, lease_of, open_half};
+use super::{ExpiredLease, each_open_key, lease_of, open_half};
 use crate::FeatureLevel;
+use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
-use crate::namespace::{Namespace, each_row};
 use crate::rows::{attributes, tables};
 use crate::rules::caller::Caller;
 use crate::rules::epoch;
@@ -66,13 +64,11 @@ pub(crate) fn move_open_half(
     visible: &KeyInfo,
     (parent, key_name): (u64, String),
 ) -> Result<(), DbError> {
-    if let Some(((row, open), client)) =
-        open_half(ns, bucket, visible)?.zip(open_file::writer(visible))
-    {
-        let open = KeyInfo { parent_id: Some(parent), key_name, ..open };
-        ns.remove(&tables::OPEN_FILE, row);
-        ns.put(&tables::OPEN_FILE, tables::with_id(&bucket.row_of(&open), client), &open);
-    }
+    let Some((row, open)) = open_half(ns, bucket, visible)? else { return Ok(()) };
+    ns.remove(&tables::OPEN_FILE, row);
+    let open = KeyInfo { parent_id: Some(parent), key_name, ..open };
+    let client = open_file::writer(visible).unwrap_or_default();
+    ns.put(&tables::OPEN_FILE, tables::with_id(&bucket.row_of(&open), client), &open);
     Ok(())
 }
 
@@ -82,28 +78,18 @@ pub(crate) fn move_open_half(
 /// The store failed.
 pub fn abandoned(ns: &Namespace<'_>, now: u64) -> Result<Vec<ExpiredLease>, DbError> {
     let (renewals, mut due, mut longest) = (&ns.cache().renewals, Vec::new(), 0);
-    let mut failed = Ok(());
     renewals.begin_search(now);
-    each_row(ns, &tables::OPEN_FILE, b"/", b"", |row, open: KeyInfo| {
-        if let Some(limit) =
-            Holder::of(&open).filter(|_| !open_file::is_displaced(&open)).map(|it| it.hard_limit_ms)
-        {
-            let expiry = match last_renewal(ns, &open, now) {
-                Ok(renewed) => renewed.saturating_add(limit),
-                Err(error) => {
-                    failed = Err(error);
-                    return ControlFlow::Break(());
-                }
-            };
-            renewals.search_at(if expiry > now { expiry } else { now + RETRY_MS });
-            longest = longest.max(limit);
-            due.extend((expiry <= now).then_some((row, open)));
+    each_open_key(ns, true, b"/", |open| {
+        let holder = Holder::of(open.info).filter(|_| !open_file::is_displaced(open.info));
+        let Some(limit) = holder.map(|it| it.hard_limit_ms) else { return Ok(true) };
+        let expiry = last_renewal(ns, open.info, now)?.saturating_add(limit);
+        renewals.search_at(if expiry > now { expiry } else { now + RETRY_MS });
+        longest = longest.max(limit);
+        if expiry <= now {
+            due.extend(lease_of(ns, &open)?);
         }
-        ControlFlow::Continue(())
+        Ok(true)
     })?;
-    failed?;
     renewals.forget_before(now.saturating_sub(longest));
-    due.iter()
-        .filter_map(|(row, open)| lease_of(ns, &tables::FILE, row, open).transpose())
-        .collect()
+    Ok(due)
 }

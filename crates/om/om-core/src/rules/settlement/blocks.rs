@@ -100,7 +100,8 @@ fn blocks_of_other_halves(
         let old = tables::KEY.decode(&change.row, old)?;
         let is_tree = [tables::FILE.slot, tables::OPEN_FILE.slot].contains(&change.slot);
         if change.role == Role::OpenKey {
-            halves.extend(lease::sharing_blocks(ns, is_tree, &text(&change.row), &old)?);
+            let open = lease::OpenKey { is_tree, row: &text(&change.row), info: &old };
+            halves.extend(open.sharing_blocks(ns)?);
         } else if let Some(writer) = om_proto::open_file::writer(&old) {
             let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
             halves.extend(ns.get(open_keys, &tables::with_id(&change.row, writer))?);

@@ -120,8 +120,7 @@ pub fn retained_keys(ns: &Namespace<'_>, blocks_max: usize) -> Result<u64, DbErr
 /// Gives the last block of a snapshot's key the length that the bucket is charged for. They differ if the key was open in the snapshot.
 pub(crate) fn set_charged_length(ns: &Namespace<'_>, key: &mut KeyInfo) -> Result<(), DbError> {
     let replication = replication::of_stored(key);
-    let last = key.key_location_list.last_mut().and_then(|list| list.key_locations.last_mut());
-    if let Some(last) = last
+    if let Some(last) = key.last_block_mut()
         && let Some(BlockReferences { charged_bytes: charged @ 1.., .. }) = get(ns, block_of(last))?
         && charged != replication.replicated_size(last.length)
     {

@@ -7,7 +7,6 @@
 //! A restore of such a row takes the same steps, and so gives what a read gives.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use om_proto::extended::Extended;
@@ -20,16 +19,16 @@ use super::restore::Node;
 use super::{Snapshot, View};
 use crate::FeatureLevel;
 use crate::error::Failure;
+use crate::namespace::Namespace;
 use crate::namespace::history::RowKey;
 use crate::namespace::layout::Bucket;
-use crate::namespace::{Namespace, each_row};
 use crate::rows::key::{self, block_of};
 use crate::rows::records::RowChange;
 pub use crate::rows::schemas::om_log::OpenFile;
 pub(crate) use crate::rows::schemas::om_log::OpenFiles;
 use crate::rows::tables;
 use crate::rules::extension::Extension;
-use crate::rules::lease;
+use crate::rules::lease::{self, is_hsynced};
 use crate::rules::operation::Operation;
 use crate::rules::snapshots::blocks::{self, Deltas};
 
@@ -42,17 +41,6 @@ impl OpenFile {
     ) -> Result<Self, DbError> {
         let growing = lease::growing_block(ns, bucket, key)?.filter(|_| name.is_some()).cloned();
         Ok(Self { row: bucket.row_of(key), name, growing })
-    }
-
-    /// Gives the last block the length that the datanodes reported, unless its writer has begun another block since.
-    pub(crate) fn extend(&self, key: &mut KeyInfo) {
-        let Some(list) = key.key_location_list.last_mut() else { return };
-        if let Some((last, synced)) = list.key_locations.last_mut().zip(self.growing.as_ref())
-            && block_of(last) == block_of(synced)
-            && synced.length > last.length
-        {
-            (last.length, last.block_id) = (synced.length, synced.block_id);
-        }
     }
 }
 
@@ -129,18 +117,13 @@ fn hsynced(
     ns: &Namespace<'_>,
     bucket: &Bucket,
 ) -> Result<BTreeMap<Vec<u8>, (KeyInfo, String)>, DbError> {
-    let (mut writers, mut found) = (Vec::new(), BTreeMap::new());
-    each_row(ns, bucket.layout.open_keys(), &bucket.rows(), b"", |row, open| {
-        if lease::is_hsynced(&row, &open) {
-            writers.push((row, open.key_name));
+    let mut found = BTreeMap::new();
+    lease::each_open_key(ns, bucket.layout.is_tree(), &bucket.rows(), |open| {
+        if let Some(key) = open.visible_half(ns)?.filter(|_| is_hsynced(open.row, open.info)) {
+            found.insert(bucket.row_of(&key), (key, open.info.key_name.clone()));
         }
-        ControlFlow::Continue(())
+        Ok(true)
     })?;
-    for (open_row, opened_as) in writers {
-        if let Some(key) = lease::visible_half(ns, bucket.layout.keys(), &open_row)? {
-            found.insert(bucket.row_of(&key), (key, opened_as));
-        }
-    }
     Ok(found)
 }
 
@@ -156,16 +139,13 @@ pub(crate) fn record(
     let mut deltas = Deltas::default();
     // A file may have been renamed since it was measured.
     let by_block: BTreeMap<_, _> =
-        measured.files.iter().filter_map(|it| Some((block_of(it.growing.as_ref()?), it))).collect();
+        measured.files.iter().flat_map(|it| &it.growing).map(|it| (block_of(it), it)).collect();
     for (row, (mut key, opened_as)) in hsynced(ns, bucket)? {
         let file = measured.get(&row);
         let Some(name) = file.map_or(Some(&opened_as), |file| file.name.as_ref()) else { continue };
-        if let Some(file) =
-            lease::growing_block(ns, bucket, &key)?.and_then(|it| by_block.get(&block_of(it)))
-        {
-            file.extend(&mut key);
-        }
-        key.data_size = key::length_of(key::latest_blocks(&key));
+        let growing = lease::growing_block(ns, bucket, &key)?.map(block_of);
+        key::extend_last_block(&mut key, growing.and_then(|it| by_block.get(&it).copied()));
+        key.data_size = key::length_of(key.latest_blocks());
         key.metadata.retain(|pair| !open_file::is_mark(&pair.key));
         let ancestors = ancestors(ns, bucket, name, key.parent_id())?;
         // A directory above the file was renamed or deleted after the leader had looked.

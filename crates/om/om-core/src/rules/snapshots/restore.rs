@@ -272,7 +272,7 @@ impl Comparison<'_> {
 fn check_whole(difference: &Difference) -> Result<(), Failure> {
     let [old, live] = [&difference.old, &difference.live].map(|node| {
         let key = &node.as_ref().filter(|node| !node.is_open())?.info;
-        Some((key.data_size, key::length_of(key::latest_blocks(key))))
+        Some((key.data_size, key::length_of(key.latest_blocks())))
     });
     let Some((size, length)) = old.filter(|(size, length)| size != length && old != live) else {
         return Ok(());

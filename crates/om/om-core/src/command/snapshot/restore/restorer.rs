@@ -11,6 +11,7 @@ use crate::namespace::layout::{Bucket, CREATED_MAX, Versioning, key_as_folder};
 use crate::namespace::{At, Namespace};
 use crate::rows::{attributes, key, names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
+use crate::rules::lease;
 use crate::rules::quota::{self, Amount};
 use crate::rules::snapshots::blocks;
 use crate::rules::snapshots::open_files::OpenFiles;
@@ -105,8 +106,8 @@ impl Restorer<'_, '_> {
                 );
                 return Err(Failure::new(Status::InternalError, message));
             };
-            file.extend(&mut old.info);
-            old.info.data_size = key::length_of(key::latest_blocks(&old.info));
+            key::extend_last_block(&mut old.info, file.growing.as_ref());
+            old.info.data_size = key::length_of(old.info.latest_blocks());
         }
         match live.map(|live| live.info) {
             live if !old.is_directory => self.put_key(old.info, live),
@@ -204,13 +205,10 @@ impl Restorer<'_, '_> {
     /// Removes a restored key's blocks from the open key of its former writer. That open key still
     /// lists them if the file was deleted while open, before the snapshots were migrated.
     fn release_writer(&mut self, key: &KeyInfo) -> Result<(), Failure> {
-        let Some(client) = open_file::writer(key) else { return Ok(()) };
-        let (table, row) =
-            (self.bucket.layout.open_keys(), tables::with_id(&self.bucket.row_of(key), client));
-        if let Some(mut open) = self.ns.get(table, &row)?.filter(om_proto::open_file::is_displaced)
-        {
+        let open = lease::open_half(self.ns, &self.bucket, key)?;
+        if let Some((row, mut open)) = open.filter(|(_, open)| open_file::is_displaced(open)) {
             key::remove_shared_blocks(&mut open, key);
-            self.ns.put(table, row, &open);
+            self.ns.put(self.bucket.layout.open_keys(), row, &open);
         }
         Ok(())
     }

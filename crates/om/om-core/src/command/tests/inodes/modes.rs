@@ -288,7 +288,7 @@ fn the_deny_of_a_policy_holds_whatever_the_mode_allows() {
 fn another_user_with_the_write_bit_completes_an_append_an_overwrite_and_a_recovery() {
     let om = &mut Home::new(true, [0o777, 0o666]).om;
     let file = om.served("bob", append::append("home/file")).create_file_response.unwrap();
-    let blocks = crate::rows::key::latest_blocks(file.key_info.as_ref().unwrap()).to_vec();
+    let blocks = file.key_info.as_ref().unwrap().latest_blocks().to_vec();
     om.served("bob", commit("home/file", file.id(), 5, blocks));
     let open = om.served("bob", create_key("home/file", 1)).create_key_response.unwrap();
     om.served("bob", commit_key("home/file", &open, 1));
