@@ -23,6 +23,8 @@ IO_ERRORS = ("Input/output error", "Read-only file system", "unrecoverable write
 SLOW_DISK_SECONDS = 5
 # An election and a request take at most so many syncs, one after the other.
 SYNCS_PER_REQUEST_MAX = 40
+# Before a crashed OM opens its ports: about 20, and two for each table that RocksDB recovers from its log. Other daemons take fewer.
+SYNCS_PER_START_MAX = 60
 # Of each sync. A few in a row outlast the shortest timeouts, but one does not look like a frozen disk.
 SLOW_STORAGE_SECONDS = 0.3
 
@@ -50,6 +52,7 @@ class Disks(Fault):
         with self.slow_storage(SLOW_STORAGE_SECONDS) as stall:
             time.sleep(choice.uniform(0, 5))
             with self.hitting("crash", crashed) as crash:
+                crash.recovery += SYNCS_PER_START_MAX * SLOW_STORAGE_SECONDS
                 self.site.crash(*crashed)
                 time.sleep(choice.uniform(0, 10))
                 self.start_again(crashed, choice)
