@@ -67,7 +67,8 @@ pub trait RaftGroup: Send + Sync {
 
 /// The Raft group of a pipeline, over the network.
 struct RatisGroup {
-    client: RaftClient,
+    /// Each awaited request shares it, since another writer's failure can drop the group from the cache.
+    client: Arc<RaftClient>,
 }
 
 /// A client of the pipeline's group; it connects on first use and must be made within a runtime.
@@ -99,13 +100,28 @@ pub(crate) fn connect(
         channels.clone(),
         settings,
     );
-    Arc::new(RatisGroup { client })
+    Arc::new(RatisGroup { client: Arc::new(client) })
+}
+
+impl RatisGroup {
+    /// Keeps the client open until a request has its answer.
+    fn outlast<T: 'static>(
+        &self,
+        answer: impl Future<Output = Result<ClientReply, ClientError>> + Send + 'static,
+        convert: fn(ClientReply) -> T,
+    ) -> BoxFuture<'static, Result<T, RaftGroupError>> {
+        let client = Arc::clone(&self.client);
+        Box::pin(async move {
+            let answer = answer.await;
+            drop(client);
+            answer.map(convert).map_err(error)
+        })
+    }
 }
 
 impl RaftGroup for RatisGroup {
     fn write(&self, message: Bytes) -> BoxFuture<'static, Result<RaftGroupReply, RaftGroupError>> {
-        let answer = self.client.write(message);
-        Box::pin(async move { answer.await.map(reply).map_err(error) })
+        self.outlast(self.client.write(message), reply)
     }
 
     fn watch(
@@ -117,8 +133,7 @@ impl RaftGroup for RatisGroup {
             WatchLevel::All => ReplicationLevel::AllCommitted,
             WatchLevel::Majority => ReplicationLevel::MajorityCommitted,
         };
-        let answer = self.client.watch(index, level);
-        Box::pin(async move { answer.await.map(|done| commits(&done.commits)).map_err(error) })
+        self.outlast(self.client.watch(index, level), |done| commits(&done.commits))
     }
 
     fn absent(&self) -> Vec<String> {

@@ -386,3 +386,18 @@ async fn a_rejected_token_fails_a_read_only_if_too_few_datanodes_accept_it() {
         assert!(error.is_token_refused(), "the caller must know to fetch another token: {error}");
     }
 }
+
+#[tokio::test]
+async fn a_write_goes_on_when_another_writer_forgets_its_raft_group() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let Cluster { datanodes, location, .. } = Cluster::new(None);
+    let mut pipeline = Pipeline::clone(&location.pipeline.unwrap());
+    for node in &mut pipeline.nodes {
+        node.ip = "127.0.0.1".to_owned();
+        node.ratis_port = Some(silent.local_addr().unwrap().port());
+    }
+    let write = datanodes.raft_group(&pipeline).write(Bytes::new());
+    datanodes.forget_raft_group(&pipeline);
+    let ended = tokio::time::timeout(AT_ONCE, write).await;
+    assert!(ended.is_err(), "{ended:?}");
+}
