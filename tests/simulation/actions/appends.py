@@ -98,6 +98,16 @@ class Appends(Feature):
             for _ in range(choice.choice([1, 3, 10])):
                 self.add(log, self.line(choice), choice)
 
+    @action(weight=0.5)
+    def append_nothing(self, choice: random.Random) -> None:
+        """Its close names no block, and may reach a gateway that remembers the append before."""
+        client = choice.choice(self.systems.streaming)
+        with self.writing(choice) as log:
+            for data in [choice.randbytes(100), b""] * 5:
+                log.proposed += data
+                client.append(log.path, data)
+                log.content = log.proposed
+
     @action(weight=2)
     def append_with_hsyncs(self, choice: random.Random) -> None:
         """Its blocks are merged while it is open. A writer that gives up loses nothing that it has synced."""

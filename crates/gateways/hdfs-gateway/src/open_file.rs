@@ -272,6 +272,11 @@ impl OpenFile {
             let start =
                 (last.is_none() && !matches!(step, Step::UpdateLength)).then_some(state.start);
             if let Some(expected) = expected.or(start).filter(|it| *it != state.length) {
+                // The cache may be of an earlier lease, which another gateway has closed.
+                if epoch.is_none() && !is_resumed && self.is_resumable() {
+                    drop(state.stream.take());
+                    continue;
+                }
                 return Err(Class::Io.with(format!(
                     "{} has {} bytes, but its client has written {expected}",
                     self.reference.path, state.length
