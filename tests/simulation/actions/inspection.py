@@ -158,7 +158,7 @@ class Audit(Feature):
         execute = self.run.feature(Inspection).execute
         with tempfile.TemporaryDirectory() as scratch:
             parser = ["debug", "auditparser", f"{scratch}/audit.db"]
-            execute(None, *parser, "load", *map(str, sorted(LOGS.glob("om-audit-*.log"))))
+            execute(None, *parser, "load", *map(str, sorted(LOGS.glob("om-audit-*.log*"))))
             execute(None, *parser, "template", choice.choice(["top5users", "top5cmds"]))
             if "SUCCESS" not in execute(None, *parser, "query", "select result from audit where op = 'CREATE_VOLUME' and params like '%inspection%'"):
                 raise Violation("truth: the audit log lacks a request", "the creation of /inspection")
