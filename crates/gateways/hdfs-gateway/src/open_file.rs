@@ -31,6 +31,8 @@ use crate::proto::Block;
 pub const JAVA_CLIENT: &str = "DFSClient_";
 /// Below a space quota, the length is reported whenever the file has grown by this fraction of the quota.
 const QUOTA_REPORTS: u64 = 256;
+/// How often one call resumes its file.
+const RESUMES_MAX: u32 = 3;
 /// The client learns why its write has failed from its next calls.
 const FAILURE_LIFETIME: Duration = Duration::from_mins(1);
 /// The client may have closed the file at another gateway.
@@ -265,9 +267,11 @@ impl OpenFile {
         if is_first_block && state.has_block && self.is_resumable() {
             drop(state.stream.take());
         }
+        let mut resumes = 0;
         loop {
             let is_resumed =
                 self.hold(shared, state, epoch, expected.unwrap_or(0), is_first_block).await?;
+            resumes += u32::from(is_resumed);
             state.has_block = true;
             let start =
                 (last.is_none() && !matches!(step, Step::UpdateLength)).then_some(state.start);
@@ -282,9 +286,12 @@ impl OpenFile {
                     self.reference.path, state.length
                 )));
             }
+            // An attempt that the client has given up may still resume the file at another gateway.
+            let is_overtaken =
+                |error: &Exception| error.class == Class::FileNotFound && resumes < RESUMES_MAX;
             match self.take_step(state, step).await {
                 Err(error)
-                    if !is_resumed
+                    if (!is_resumed || is_overtaken(&error))
                         && self.is_resumable()
                         && error.class != Class::SpaceQuotaExceeded =>
                 {
