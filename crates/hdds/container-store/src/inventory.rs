@@ -1,16 +1,16 @@
 //! What a replica really holds: its blocks, each compared with the length of its file. No data is read.
 
-use std::collections::hash_map::Entry;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use hdds_proto::datanode::{BlockData, DatanodeBlockId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::block::stored_block;
+use crate::file_ages::FileAges;
 use crate::rows::{Rows, UNCOMMITTED_TRANSACTION};
 use crate::tables::DELETE_TXNS;
 
@@ -49,6 +49,7 @@ struct FileFacts {
 /// The state for building one page of an inventory.
 struct Inventory<'a> {
     container: &'a Container,
+    ages: &'a FileAges,
     rows: Rows<'a>,
     pending: FxHashSet<i64>,
     packs: FxHashMap<u32, FileFacts>,
@@ -74,7 +75,8 @@ impl ContainerStore {
             pending.extend(&uncommitted);
         }
         let listed = self.list_blocks(container, start, count)?;
-        let mut inventory = Inventory { container, rows, pending, packs: FxHashMap::default() };
+        let (ages, packs) = (&self.file_ages, FxHashMap::default());
+        let mut inventory = Inventory { container, ages, rows, pending, packs };
         let mut blocks = Vec::with_capacity(listed.len());
         if start.is_none() {
             for local_id in uncommitted.into_iter().take(UNLISTED_MAX) {
@@ -99,7 +101,7 @@ impl Inventory<'_> {
         let committed = block.chunks.iter().fold(0_u64, |sum, chunk| sum.saturating_add(chunk.len));
         let file = match self.container.layout() {
             ChunkLayout::FilePerChunk => self.chunk_files(block)?,
-            ChunkLayout::FilePerBlock => facts(&self.container.block_path(local_id))?,
+            ChunkLayout::FilePerBlock => self.facts(&self.container.block_path(local_id))?,
             ChunkLayout::Packed => match self.packed(local_id)? {
                 file if file.bytes >= committed => file,
                 // A sweep or a repack may have moved the data since the row was read.
@@ -120,16 +122,14 @@ impl Inventory<'_> {
     /// The part of a pack from the block's data on, or the block's own file.
     fn packed(&mut self, local_id: i64) -> Result<FileFacts, StoreError> {
         let Some(location) = self.rows.location(local_id)? else {
-            return facts(&self.container.block_path(local_id));
+            return self.facts(&self.container.block_path(local_id));
         };
         let end = location.end();
-        let pack = match self.packs.entry(location.pack) {
-            Entry::Occupied(known) if known.get().bytes >= end => *known.get(),
-            entry => {
-                let path = pack::path(&self.container.chunks_dir(), location.pack);
-                *entry.insert_entry(facts(&path)?).get()
-            }
+        let pack = match self.packs.get(&location.pack).filter(|known| known.bytes >= end) {
+            Some(known) => *known,
+            None => self.facts(&pack::path(&self.container.chunks_dir(), location.pack))?,
         };
+        self.packs.insert(location.pack, pack);
         Ok(FileFacts { bytes: pack.bytes.saturating_sub(location.offset), ..pack })
     }
 
@@ -137,7 +137,7 @@ impl Inventory<'_> {
     fn chunk_files(&self, block: &BlockData) -> Result<FileFacts, StoreError> {
         let mut whole = FileFacts::default();
         for chunk in &block.chunks {
-            let file = facts(&self.container.chunk_path(&chunk.chunk_name)?)?;
+            let file = self.facts(&self.container.chunk_path(&chunk.chunk_name)?)?;
             whole.bytes = whole.bytes.saturating_add(file.bytes.min(chunk.len));
             whole.age = whole.age.into_iter().chain(file.age).min();
             if file.bytes < chunk.len {
@@ -146,18 +146,22 @@ impl Inventory<'_> {
         }
         Ok(whole)
     }
-}
 
-fn facts(path: &Path) -> Result<FileFacts, StoreError> {
-    let metadata = match fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(FileFacts::default()),
-        metadata => metadata.map_err(|error| failed(path, &error))?,
-    };
-    // The time of the inode's last change, rounded up: unlike the modification time, no import or tool can backdate it.
-    let changed = u64::try_from(metadata.ctime()).unwrap_or(u64::MAX).saturating_add(1);
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let age = now.saturating_sub(Duration::from_secs(changed));
-    Ok(FileFacts { bytes: metadata.len(), age: Some(age) })
+    fn facts(&self, path: &Path) -> Result<FileFacts, StoreError> {
+        let metadata = match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(FileFacts::default());
+            }
+            metadata => metadata.map_err(|error| failed(path, &error))?,
+        };
+        // The time of the inode's last change, rounded up: unlike the modification time, no import or tool can backdate it.
+        let changed = u64::try_from(metadata.ctime()).unwrap_or(u64::MAX).saturating_add(1);
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Ok(FileFacts {
+            bytes: metadata.len(),
+            age: Some(self.ages.of(changed, now, Instant::now())),
+        })
+    }
 }
 
 fn failed(path: &Path, error: &io::Error) -> StoreError {

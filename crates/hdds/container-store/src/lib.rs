@@ -58,6 +58,7 @@ pub mod descriptor;
 mod destroy;
 pub mod disk;
 mod error;
+mod file_ages;
 #[cfg(test)]
 mod fixture;
 mod history;

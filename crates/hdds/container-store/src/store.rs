@@ -34,6 +34,7 @@ pub struct ContainerStore {
     pub(crate) containers: RwLock<FxHashMap<ContainerId, Arc<Container>>>,
     /// Held from the choice of a volume until the container counts there, so that concurrent creations do not choose the same one.
     pub(crate) choosing: Mutex<()>,
+    pub(crate) file_ages: crate::file_ages::FileAges,
     pub(crate) witness: Witness,
     pub(crate) changes: StateChanges,
     pub(crate) container_log: OnceLock<ContainerLog>,

@@ -53,6 +53,7 @@ impl ContainerStore {
             unusable: Vec::new(),
             containers: RwLock::default(),
             choosing: Mutex::default(),
+            file_ages: Default::default(),
             witness: Witness::new(Arc::new(witness)),
             changes,
             container_log: OnceLock::new(),

@@ -1,0 +1,46 @@
+//! How old a file is at least, also if a clock that was ahead has dated it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// Beyond so many dates in the future, further ones count as new.
+const DATES_MAX: usize = 100_000;
+
+/// When each date in the future was first seen on a file, by its seconds since 1970.
+#[derive(Default)]
+pub(crate) struct FileAges(Mutex<BTreeMap<u64, Instant>>);
+
+impl FileAges {
+    /// The age of a file that was changed at `date`. `time` is the time of day at `now`.
+    pub(crate) fn of(&self, date: u64, time: Duration, now: Instant) -> Duration {
+        if let Some(age) = time.checked_sub(Duration::from_secs(date)) {
+            return age;
+        }
+        let mut seen = self.0.lock();
+        while seen.first_key_value().is_some_and(|(date, _)| *date <= time.as_secs()) {
+            seen.pop_first();
+        }
+        if seen.len() < DATES_MAX {
+            seen.entry(date).or_insert(now);
+        }
+        seen.get(&date).map_or(Duration::ZERO, |first| now.duration_since(*first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_from_the_future_ages_from_when_it_is_first_seen() {
+        let (ages, start) = (FileAges::default(), Instant::now());
+        let age = |date, seconds| {
+            let passed = Duration::from_secs(seconds);
+            ages.of(date, Duration::from_secs(1000) + passed, start + passed).as_secs()
+        };
+        assert_eq!([age(900, 0), age(5000, 0)], [100, 0]);
+        assert_eq!([age(5000, 70), age(5001, 70)], [70, 0]);
+    }
+}
