@@ -361,6 +361,20 @@ impl Core {
             last_entry: Some(last_to_wire(self.log.last())),
         };
         self.reply(to, Reply::Vote(reply));
+        if recognized && !granted && phase == Phase::PreVote && self.must_stand_in_for(&candidate) {
+            self.campaign(false);
+        }
+    }
+
+    /// Whether this node's denial is a veto, so that the group has no leader until it campaigns itself. Its own timeout may be far
+    /// longer than the candidate's: a former leader was promised no heartbeats.
+    fn must_stand_in_for(&self, candidate: &PeerId) -> bool {
+        let conf = self.conf();
+        matches!(self.role, RoleState::Follower(_))
+            && conf.priority(&self.settings.id) > conf.priority(candidate)
+            && self.settings.pre_vote
+            && !self.rests()
+            && self.may_campaign()
     }
 
     /// Whether this node abandons its own pre-vote after it has granted that of `rival`. If both passed, they would split the votes of

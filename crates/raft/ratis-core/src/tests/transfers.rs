@@ -247,6 +247,17 @@ fn a_stalled_leader_hands_over_despite_its_priority_and_without_its_disk() {
 }
 
 #[test]
+fn a_member_that_vetoes_a_candidate_campaigns_at_once() {
+    for (priority, asks) in [(1, 2), (0, 0)] {
+        let peers = vec![peer("a", priority), peer("b", 0), peer("c", 0)];
+        let mut a = Member::with(peers, Recovered::default()).lead();
+        a.act(|core, _| core.become_follower(2, None));
+        assert!(!a.grants("b", 2, true, None));
+        assert_eq!(a.asks().len(), asks, "with priority {priority}");
+    }
+}
+
+#[test]
 fn a_stalled_leader_stays_if_a_follower_is_as_slow() {
     let mut a = leader();
     a.propose();
