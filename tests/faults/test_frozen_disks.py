@@ -22,6 +22,8 @@ pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")
 
 WRITE_SECONDS_MAX = 2
 SLOW_SYNC_SECONDS = 0.3
+# A first write to a container takes about 12, and a handover 10 more.
+SYNCS_PER_WRITE_MAX = 25
 HTTPFS = "127.0.0.1:14000"
 
 
@@ -133,6 +135,19 @@ def test_slow_disks_do_not_count_as_stalled(clusters, note):
     slowest = cluster.slowest_write(MIXED, 40)
     assert not [name for name in cluster.datanodes if "has stalled" in (cluster.root / f"{name}.log").read_text()]
     note(f"the slowest write took {slowest:.1f} s")
+
+
+def test_new_containers_on_slow_disks_cost_no_long_election(clusters, note):
+    """Each takes six syncs, for which all writers of its pipeline wait. If that looks like a stall, the handover must be quick."""
+    cluster = small_disks(clusters, of_datanodes(""), 200_000 * MB)
+    cluster.serve()
+    cluster.admin.close_containers()
+    cluster.until("no container takes writes", lambda: not {"OPEN", "CLOSING"} & set(cluster.admin.containers().values()))
+    for disk in cluster.disks.disks.values():
+        disk.slow(SLOW_SYNC_SECONDS)
+    syncs = cluster.slowest_write([1000] * 12, 10) / SLOW_SYNC_SECONDS
+    note(f"the slowest write took as long as {syncs:.0f} syncs")
+    assert syncs <= SYNCS_PER_WRITE_MAX
 
 
 def test_status_names_a_slow_disk_while_it_is_slow(clusters):

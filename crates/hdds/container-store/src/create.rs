@@ -250,13 +250,15 @@ impl ContainerStore {
             failure
         };
         let host = container.host();
+        // Each step counts as a write, or all their syncs together would make a slow disk look stalled.
+        let running = container.volume().begin_write();
         host.create_dir_durably(parent(dir)).map_err(fail)?;
+        drop(running);
         match host.create_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && is_bare(host, dir) => {}
             made => made.map_err(fail)?,
         }
         // The descriptor comes last: whatever has one can be found after a power cut, with both directories.
-        // Each step counts as a write, or all their syncs together would make a slow disk look stalled.
         let create_dirs = || {
             let _running = container.volume().begin_write();
             ["metadata", "chunks"]

@@ -31,7 +31,7 @@ use rustc_hash::FxHashMap;
 use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
 use super::rejected::RejectedChunks;
 use super::small::{CommandSummary, is_small_block};
-use super::{io, message, not_open, snapshot, to_ratis_error};
+use super::{io, message, new_containers, not_open, snapshot, to_ratis_error};
 use crate::dispatch::write::{self, Origin};
 use crate::dispatch::{self, Dispatcher, reply};
 use crate::heartbeat::Outbox;
@@ -577,12 +577,18 @@ impl StateMachine for ContainerStateMachine {
         let _applying = self.applying.lock();
         let mut replies = Replies::new(entries.len());
         let mut last: Option<TermIndex> = None;
-        for (position, Committed { at, entry, context }) in entries.into_iter().enumerate() {
+        let decode = |Committed { at, entry, context }| {
+            let bulk = entry.state_machine_entry.map(|bulk| bulk.state_machine_data);
+            (at, self.request(entry.log_data, context), bulk.unwrap_or_default())
+        };
+        let entries = Vec::from_iter(entries.into_iter().map(decode));
+        if self.sound.load(Ordering::Acquire) {
+            new_containers::begin(&self.dispatcher, &self.first_chunks, &entries);
+        }
+        for (position, (at, request, bulk)) in entries.into_iter().enumerate() {
             check_order(last, at);
             last = Some(at);
-            let bulk = entry.state_machine_entry.map(|bulk| bulk.state_machine_data);
-            let bulk = bulk.unwrap_or_default();
-            match self.request(entry.log_data, context) {
+            match request {
                 Ok(request) => self.apply_one(position, at.index, request, bulk, &mut replies),
                 Err(error) => {
                     self.fail(error.message.clone());
@@ -753,7 +759,7 @@ fn check_order(last: Option<TermIndex>, at: TermIndex) {
 }
 
 /// The block that a command writes to or commits.
-fn written_block(request: &Request) -> Option<BlockKey> {
+pub(super) fn written_block(request: &Request) -> Option<BlockKey> {
     let id = match request.cmd_type() {
         Type::WriteChunk => request.write_chunk.as_ref()?.block_id,
         Type::PutBlock => request.put_block.as_ref()?.block_data.block_id,

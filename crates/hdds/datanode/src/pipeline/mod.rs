@@ -18,6 +18,7 @@ mod drain;
 pub(crate) mod first_chunk;
 mod machine;
 pub mod message;
+mod new_containers;
 mod rejected;
 mod small;
 pub mod snapshot;
