@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{Addressee, Credentials, FRAME_BYTES_MAX, Peers, connections, protect};
 use ratis_proto::grpc::admin_protocol_service_server::AdminProtocolServiceServer;
 use ratis_proto::grpc::raft_server_protocol_service_server::RaftServerProtocolServiceServer;
+use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +25,10 @@ use crate::server::peer_service::{PeerHandler, PeerRouter, PeerService};
 
 /// Streams of a connection. Every group keeps two open to each of its peers.
 const STREAMS_MAX: u32 = 100_000;
+
+/// The TCP user timeout of replies to peers. A peer whose machine was paused keeps its connection, on which new replies would wait
+/// behind the retransmission backoff of old ones.
+const PEER_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long connections may take to end when the services stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -125,7 +131,7 @@ impl Services {
                 let mut routes = RoutesBuilder::default();
                 routes.add_service(client_service);
                 // Clients have no certificates.
-                tasks.push(serve(listener, secured(Peers::Anybody)?, routes, stop.clone()));
+                tasks.push(serve(listener, secured(Peers::Anybody)?, routes, None, stop.clone()));
             }
             None => {
                 shared.add_service(client_service);
@@ -135,13 +141,14 @@ impl Services {
             Some((listener, _)) => {
                 let mut routes = RoutesBuilder::default();
                 routes.add_service(admin_service);
-                tasks.push(serve(listener, secured(Peers::Daemons)?, routes, stop.clone()));
+                tasks.push(serve(listener, secured(Peers::Daemons)?, routes, None, stop.clone()));
             }
             None => {
                 shared.add_service(admin_service);
             }
         }
-        tasks.push(serve(server, secured(Peers::Daemons)?, shared, stop.clone()));
+        let user_timeout = Some(PEER_USER_TIMEOUT);
+        tasks.push(serve(server, secured(Peers::Daemons)?, shared, user_timeout, stop.clone()));
         Ok(Self { addresses: (server_at, client_at, admin_at), stop, tasks })
     }
 
@@ -162,6 +169,7 @@ fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
     routes: RoutesBuilder,
+    user_timeout: Option<Duration>,
     stop: CancellationToken,
 ) -> JoinHandle<()> {
     let server = ozone_transport::server()
@@ -173,7 +181,11 @@ fn serve(
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .add_routes(routes.routes());
     tokio::spawn(async move {
-        let incoming = protect(Box::pin(connections(listener)), tls);
+        let accepted = connections(listener).inspect_ok(move |stream| {
+            // A failure is harmless: the connection works without the option.
+            let _ = SockRef::from(stream).set_tcp_user_timeout(user_timeout);
+        });
+        let incoming = protect(Box::pin(accepted), tls);
         let served = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
         if let Err(error) = served.await {
             tracing::error!(%error, "a raft listener failed");
