@@ -320,7 +320,8 @@ impl KeyReader {
             summary.volume, summary.bucket, summary.name
         ));
         // An outdated location needs no pause, so the first lookup comes before it.
-        let (is_first, failed) = (self.retries == 1, self.next_replicas().to_vec());
+        let (is_first, (block, failed)) = (self.retries == 1, self.next_block());
+        let failed = failed.to_vec();
         if !is_first {
             tokio::time::sleep(self.client.settings.read_retry_interval).await;
         }
@@ -338,18 +339,21 @@ impl KeyReader {
         }
         let has_failed =
             |node: &Node| failed.iter().any(|it| (&it.uuid, &it.ip) == (&node.uuid, &node.ip));
-        // The same datanodes accept a new token at once.
-        if is_first && !error.is_token_refused() && self.next_replicas().iter().all(has_failed) {
+        // The same datanodes accept a new token at once, and have the block that has replaced a merged one.
+        let (next, replicas) = self.next_block();
+        let is_same = next == block && replicas.iter().all(has_failed);
+        if is_first && is_same && !error.is_token_refused() {
             tokio::time::sleep(self.client.settings.read_retry_interval).await;
         }
         Ok(())
     }
 
-    /// The datanodes that should have the next byte.
-    fn next_replicas(&self) -> &[Node] {
+    /// The block and the datanodes that should have the next byte.
+    fn next_block(&self) -> (Option<LocalId>, &[Node]) {
         let range = self.current.as_ref().map(|(range, _)| range).or(self.pending.front());
-        let pipeline = range.and_then(|range| self.key.locations[range.block].pipeline.as_ref());
-        pipeline.map_or(&[], |it| &it.nodes)
+        let location = range.map(|range| &self.key.locations[range.block]);
+        let pipeline = location.and_then(|it| it.pipeline.as_ref());
+        (location.map(|it| it.block.local), pipeline.map_or(&[], |it| &it.nodes))
     }
 
     async fn look_up(&self, version_id: Option<String>) -> Result<Key, ClientError> {
