@@ -3,6 +3,7 @@
 A test fails if a request fails, or takes longer than docs/operate/failures.md promises. The Java client's times are only reported.
 """
 
+import concurrent.futures
 import time
 
 import pytest
@@ -60,6 +61,29 @@ def test_a_returned_leader_stalls_no_write_on_an_idle_pipeline(clusters, note):
     time.sleep(8)
     slowest = max(put() for _ in range(100))
     assert slowest <= usual + latency.WRITE_SECONDS, f"a write took {slowest:.1f} s"
+    note(f"the slowest write took {slowest:.2f} s")
+
+
+def test_a_paused_leader_gets_its_replies_when_it_leads_again(clusters, note):
+    """Its clocks have stopped, so it keeps its connections, on which the followers retransmit their last replies."""
+    five, client = started(clusters, {}), s3_client("paused")
+
+    def put(number: int = 0) -> float:
+        return seconds_of(lambda: client.put(f"key{number}", bytes(100_000)))
+
+    machine = next(it for it in reversed(MACHINES) if "pipeline" in five.roles()[it])
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        writes = [pool.submit(put, number) for number in range(200)]
+        writes[100].result()
+        five.network.pause(machine)
+    # TCP retransmits after about 26 s, and then after 52 s.
+    time.sleep(28)
+    five.network.resume(machine, was_suspended=False)
+    slowest = 0.0
+    for _ in range(100):
+        slowest = max(slowest, put())
+        time.sleep(0.15)
+    assert slowest <= latency.WRITE_SECONDS, f"a write took {slowest:.1f} s"
     note(f"the slowest write took {slowest:.2f} s")
 
 
