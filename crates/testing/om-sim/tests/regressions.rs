@@ -587,3 +587,10 @@ fn a_snapshot_in_java_ozones_format_is_restored_during_a_hold() {
     ];
     passes_with(&actions, &[]);
 }
+
+#[test]
+fn the_open_key_of_an_overwritten_append_to_an_upload_expires() {
+    let upload = [BeginPublicUpload(0, "a"), UploadPart(0, 1, 2), CompleteUpload(0, 1)];
+    let actions = [&[Open(0, "a")], &upload[..], &[Append(2, "a"), Hsync(0, 7)]].concat();
+    passes(Fso, &Vec::from_iter(actions.into_iter().map(Do)));
+}

@@ -250,13 +250,17 @@ fn is_expired(
     before: u64,
     snapshots: &mut Needed,
 ) -> Result<bool, DbError> {
-    if is_upload(open) || (lease::OpenKey { is_tree, row, info: open }).is_visible(ns)? {
+    if (lease::OpenKey { is_tree, row, info: open }).is_visible(ns)? {
         return Ok(false);
     }
     if lease::is_hsynced(row, open) {
         // The visible key has been deleted or replaced, but a snapshot may still refer to its
         // blocks.
         return Ok(!snapshots.has(ns, open)?);
+    }
+    // This follows the hsync, since an append to a completed upload looks like an upload too.
+    if is_upload(open) {
+        return Ok(false);
     }
     // Overwriting keeps the creation time of the old key; opening and every new block set the modification time.
     let bucket = tables::bucket_key(&open.volume_name, &open.bucket_name);
