@@ -286,7 +286,7 @@ impl OpenFile {
                     self.reference.path, state.length
                 )));
             }
-            // An attempt that the client has given up may still resume the file at another gateway.
+            // An attempt that has timed out at the client may still resume the file at another gateway.
             let is_overtaken =
                 |error: &Exception| error.class == Class::FileNotFound && resumes < RESUMES_MAX;
             match self.take_step(state, step).await {

@@ -218,9 +218,7 @@ impl Rows {
                 format!("Failed to commit key {name}: its bucket was deleted after it was opened");
             return Err(OmError::new(Status::KeyNotFound, message));
         }
-        // Ozonide's client names the writer whose lease it recovers; Java Ozone's does not.
-        let is_other = open_file::writer_in(&args.metadata).is_some_and(|it| it != self.writer);
-        if commit.recovery() && (is_other || !open_file::is_recovering(&self.open)) {
+        if commit.recovery() && !self.is_recovered_by(commit) {
             let message = format!(
                 "Failed to recover key {name}: its lease has already ended, and another writer has opened it"
             );
@@ -237,6 +235,12 @@ impl Rows {
             return Err(OmError::new(Status::InvalidRequest, message));
         }
         Ok(())
+    }
+
+    /// Whether a lease recovery may have begun with this open key. Ozonide's client names the writer; Java Ozone's does not.
+    fn is_recovered_by(&self, commit: &CommitKeyRequest) -> bool {
+        let named = open_file::writer_in(&commit.key_args.metadata);
+        open_file::is_recovering(&self.open) && named.is_none_or(|it| it == self.writer)
     }
 
     /// An owner's overwrite keeps the ACL that the key has now: a snapshot restore may have changed it, or an edit while the key

@@ -13,6 +13,13 @@ use crate::namespace::layout::{Bucket, Leaf};
 use crate::rows::{attributes, tables};
 use crate::rules::{lease, lease_recovery};
 
+/// An hsynced file: its visible key, its open key and the open key's row.
+struct OpenFile {
+    visible: KeyInfo,
+    open: KeyInfo,
+    open_row: Vec<u8>,
+}
+
 impl Write for RecoverLeaseRequest {
     fn prepare(
         &mut self,
@@ -31,8 +38,8 @@ impl Write for RecoverLeaseRequest {
         self.key_name = Some(bucket.new_key_name(self.key_name())?);
         // Only the leader may read the clock, so it checks the soft limit and logs the request with
         // `force` set.
-        let (_, open, _) = find(ns, &bucket, self.key_name())?;
-        if !self.force() && !lease::may_take_over(ns, &open, caller)? {
+        let file = find(ns, &bucket, self.key_name())?;
+        if !self.force() && !lease::may_take_over(ns, &file.open, caller)? {
             let message = format!(
                 "Open Key {} updated recently and is inside soft limit period",
                 self.key_name()
@@ -47,7 +54,7 @@ impl Write for RecoverLeaseRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let bucket = tx.ns.bucket(self.volume_name(), self.bucket_name())?;
-        let (visible, mut open, open_row) = find(tx.ns, &bucket, self.key_name())?;
+        let OpenFile { visible, mut open, open_row } = find(tx.ns, &bucket, self.key_name())?;
         if !open_file::is_recovering(&open) {
             open_file::record(&mut open, Event::BeginRecovery, 0);
             open.update_id = Some(tx.at.index);
@@ -67,9 +74,6 @@ pub(crate) fn response(visible: KeyInfo, mut open: KeyInfo) -> Box<RecoverLeaseR
         ..RecoverLeaseResponse::default()
     })
 }
-
-/// The visible key of an hsynced file, its open key and the open key's row.
-type OpenFile = (KeyInfo, KeyInfo, Vec<u8>);
 
 fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Failure> {
     let walk = bucket.walk(ns, name, false)?;
@@ -103,7 +107,7 @@ fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Fai
         let message = format!("Open Key {name} is already deleted");
         return Err(Failure::new(Status::KeyNotFound, message));
     }
-    Ok((visible, open, open_row))
+    Ok(OpenFile { visible, open, open_row })
 }
 
 /// Drops all block lists of a key except the latest.
