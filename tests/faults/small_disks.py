@@ -5,6 +5,7 @@ import dataclasses
 import http.client
 import itertools
 import json
+import pathlib
 import random
 import shutil
 import time
@@ -83,6 +84,9 @@ class SmallDisks(Machines):
 
     def free(self, disk: str) -> int:
         return shutil.disk_usage(self.root / "data" / disk).free
+
+    def reserves(self, disk: str) -> list[pathlib.Path]:
+        return list(self.disks.points[disk].glob("hdds/*/tmp/reserve"))
 
     def problems(self) -> str:
         report = json.loads(self.admin.attempt("admin", "status", "--json").stdout)

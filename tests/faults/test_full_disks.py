@@ -66,7 +66,7 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
     )
     cluster.down(*cluster.datanodes)
     for disk in disks:
-        for reserve in cluster.disks.points[disk].glob("hdds/*/tmp/reserve"):
+        for reserve in cluster.reserves(disk):
             reserve.unlink()
         cluster.take_all_space(disk)
     cluster.binary = ozone
@@ -74,7 +74,14 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
     cluster.delete_a_third()
     cluster.delete_a_third()
     wanted = cluster.stored() + 30 * MB
-    cluster.until("writes resume", lambda: all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted, cluster.describe)
+
+    def writes_resume() -> bool:
+        # Unless an earlier deletion has freed space, the archive has none for these.
+        if "archive suspend" in cluster.admin.attempt("admin", "status").stdout:
+            cluster.admin.run("admin", "archive", "suspend")
+        return all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted
+
+    cluster.until("writes resume", writes_resume, cluster.describe)
     cluster.verify()
     cluster.down(*cluster.datanodes)
     cluster.binary = previous
@@ -98,6 +105,9 @@ def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
     cluster.up("om1")
     cluster.delete_a_third()
     stored.append(cluster.fill(LARGE, REFILLED_SHARE_MIN * stored[0]))
+    # On disks this small, one chunk can take the space below which a datanode releases its reserve.
+    cluster.delete_a_third()
+    cluster.until("the datanodes have their reserves", lambda: all(map(cluster.reserves, disks)), cluster.describe)
     cluster.take_all_space(*disks)
     cluster.delete_a_third()
     stored.append(cluster.fill(LARGE, cluster.stored() + 4 * MB))

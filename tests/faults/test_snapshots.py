@@ -6,6 +6,7 @@ Every snapshot must read as it was made, and all blocks must be freed in the end
 import dataclasses
 import hashlib
 import itertools
+import re
 import subprocess
 import time
 
@@ -22,6 +23,7 @@ SETTLE_SECONDS = 15
 DISTCP_ROUNDS = 10
 # What the client sleeps when a diff is not done at once.
 JAVA_DIFF_WAIT_SECONDS = 60
+DETOUR = "./.snapshot-diff-"
 
 
 def create_buckets(cluster: Swappable) -> list[Bucket]:
@@ -55,7 +57,9 @@ def delete_everything(cluster: Swappable, paths: list[str]) -> None:
 
 
 def comparable(report: list[str]) -> list[str]:
-    """Without what is below a deleted directory, which Java lists or not by timing."""
+    """Without what is below a deleted directory, which Java lists or not by timing, and without the detours that make renames replayable."""
+    detours = dict(line[2:].split(" -> ") for line in report if line.startswith(f"R {DETOUR}"))
+    report = [re.sub(f"{re.escape(DETOUR)}[0-9]+$", lambda name: detours[name[0]], line) for line in report if not line.startswith(f"R {DETOUR}")]
     deleted = [line[2:] + "/" for line in report if line.startswith("- ")]
     return sorted(line for line in report if not (line.startswith("- ") and line[2:].startswith(tuple(deleted))))
 
