@@ -13,9 +13,10 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tonic::transport::server::Connected;
+use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::Listener;
+use crate::bond::{Accepted, Port};
 use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
 
@@ -107,15 +108,17 @@ fn has_peer_left(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
-/// Wraps connections in TLS if `tls` is set. Handshakes run concurrently, so a slow or failing one
-/// delays no other.
+/// Lets connections be joined by subflows, and wraps them in TLS if `tls` is set. Handshakes run
+/// concurrently, so a slow or failing one delays no other. In the protocol, the client must speak first.
 pub fn protect<S>(
     incoming: impl Stream<Item = io::Result<S>> + Send + Unpin,
     tls: Option<Arc<ServerConfig>>,
-) -> impl Stream<Item = io::Result<Connection<S>>> + Send
+) -> impl Stream<Item = io::Result<Connection<Accepted<S>>>> + Send
 where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    S: AsyncRead + AsyncWrite + Connected<ConnectInfo = TcpConnectInfo> + Unpin + Send + 'static,
 {
+    let port = Port::new();
+    let incoming = incoming.map(move |accepted| accepted.map(|stream| port.accept(stream)));
     let state = (incoming, tls, FuturesUnordered::new(), Failures::default());
     stream::unfold(state, |(mut incoming, tls, mut handshakes, mut failures)| async move {
         let Some(tls) = tls else {

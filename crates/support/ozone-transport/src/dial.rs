@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Endpoint, Error};
 use tower::Service;
 
+use crate::bond::Dialed;
 use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
 use crate::{Addressee, Channel, Credentials, Peers, resolver};
@@ -122,14 +123,14 @@ impl Dialer {
         Ok(Box::new(InPieces(tls.clone().connect(uri).await?)))
     }
 
-    /// Opens a gRPC channel and waits until it is connected.
+    /// Opens a gRPC channel and waits until it is connected. The TCP options of `endpoint` are ignored.
     ///
     /// # Errors
     /// The connection fails, or the server's certificate is not trusted.
     #[compile_once]
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         Ok(self.wrap(match &self.tls {
-            None => endpoint.connect().await?,
+            None => endpoint.connect_with_connector(self.tcp).await?,
             Some(tls) => endpoint.connect_with_connector(tls.clone()).await?,
         }))
     }
@@ -143,7 +144,7 @@ struct Secure {
 }
 
 impl Secure {
-    async fn connect(self, uri: Uri) -> io::Result<TlsStream<BufReader<TcpStream>>> {
+    async fn connect(self, uri: Uri) -> io::Result<TlsStream<BufReader<Dialed>>> {
         let Some((credentials, trust)) = &self.trust else { return dial(&self, &uri).await };
         if !credentials.has_roots() {
             credentials.set_roots(trust.roots().await?);
@@ -165,14 +166,17 @@ fn host(uri: &Uri) -> &str {
 
 /// Opens TCP connections.
 #[derive(Clone, Copy, Default)]
-struct Tcp {
+pub(crate) struct Tcp {
     user_timeout: Option<Duration>,
 }
 
 impl Tcp {
-    async fn connect(self, uri: &Uri) -> io::Result<TcpStream> {
+    async fn connect(self, uri: &Uri) -> io::Result<Dialed> {
         let address = format!("{}:{}", host(uri), uri.port_u16().unwrap_or(443));
-        let stream = resolver::connect(&address).await?;
+        Ok(Dialed::new(self.configured(resolver::connect(&address).await?)?, self))
+    }
+
+    pub(crate) fn configured(self, stream: TcpStream) -> io::Result<TcpStream> {
         stream.set_nodelay(true)?;
         let probes = TcpKeepalive::new()
             .with_time(PROBE_AFTER)
@@ -186,7 +190,7 @@ impl Tcp {
 }
 
 impl Service<Uri> for Tcp {
-    type Response = TokioIo<TcpStream>;
+    type Response = TokioIo<Dialed>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
@@ -203,7 +207,7 @@ impl Service<Uri> for Tcp {
 async fn dial(
     Secure { tls, tcp, .. }: &Secure,
     uri: &Uri,
-) -> io::Result<TlsStream<BufReader<TcpStream>>> {
+) -> io::Result<TlsStream<BufReader<Dialed>>> {
     let stream = buffered(tcp.connect(uri).await?);
     let name = ServerName::try_from(host(uri).to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(tls.clone()).connect(name, stream).await
@@ -213,7 +217,7 @@ async fn dial(
 struct Plain(Tcp);
 
 impl Service<Uri> for Plain {
-    type Response = TokioIo<Yielding<TcpStream>>;
+    type Response = TokioIo<Yielding<Dialed>>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
@@ -228,7 +232,7 @@ impl Service<Uri> for Plain {
 }
 
 impl Service<Uri> for Secure {
-    type Response = TokioIo<Yielding<InPieces<TlsStream<BufReader<TcpStream>>>>>;
+    type Response = TokioIo<Yielding<InPieces<TlsStream<BufReader<Dialed>>>>>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
 

@@ -6,10 +6,11 @@
 //!                                   └── Credentials: key and trust ─┘   replaced while connections are open
 //! ```
 //! As in Java Ozone, daemons accept any peer whose certificate chains to a root of the cluster.
-//! Clients also verify the server's host name.
+//! Clients also verify the server's host name. On a long link, a connection with bulk data becomes a bond of several.
 
 mod accept;
 mod addressee;
+mod bond;
 mod chain;
 mod channel;
 mod credentials;
@@ -23,6 +24,7 @@ mod yielding;
 
 pub use accept::{Connection, connections, protect, secured};
 pub use addressee::Addressee;
+pub use bond::Accepted;
 pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};

@@ -31,7 +31,7 @@ use super::{Compression, MESSAGE_BYTES_MAX, ReplicationSupervisor};
 /// Maximum concurrent transfers on one connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 /// The HTTP/2 flow control window of one transfer, in bytes.
-const WINDOW_BYTES: u32 = 8 << 20;
+pub(super) const WINDOW_BYTES: u32 = 8 << 20;
 /// The interval and timeout of pings. An import from a silent sender would block the container's import from another.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
+use super::service::WINDOW_BYTES;
 use super::{CONNECT_TIMEOUT, Compression, MESSAGE_BYTES_MAX, PORT};
 
 type Piece = io::Result<Bytes>;
@@ -101,7 +102,10 @@ async fn connect(
     let port = port.with_context(|| format!("datanode {host} has no replication port"))?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     let endpoint = Endpoint::from_shared(format!("http://{host}:{port}"))?;
-    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+    let endpoint = endpoint
+        .connect_timeout(CONNECT_TIMEOUT)
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(2 * WINDOW_BYTES);
     let channel = dialer
         .connect(&endpoint)
         .await

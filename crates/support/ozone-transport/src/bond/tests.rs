@@ -1,0 +1,153 @@
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::hello::{Hello, Opening};
+use super::*;
+use crate::dial::Tcp;
+use crate::{connections, protect};
+
+const GREETING: [u8; 100] = [b'P'; 100];
+
+fn pattern(length: usize) -> Vec<u8> {
+    (0..length).map(|at| (at % 251) as u8 ^ (at >> 16) as u8).collect()
+}
+
+async fn echo(stream: impl AsyncRead + AsyncWrite) {
+    let (mut from, mut to) = tokio::io::split(stream);
+    if tokio::io::copy(&mut from, &mut to).await.is_ok() {
+        let _ = to.shutdown().await;
+    }
+}
+
+/// A connection to an echo server, on which the opening is complete.
+async fn greeted() -> (Dialed, SocketAddr, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = listener.local_addr().unwrap();
+    let incoming = Box::pin(connections(listener));
+    tokio::spawn(protect(incoming, None).for_each_concurrent(None, |it| echo(it.unwrap())));
+    let stream = TcpStream::connect(server).await.unwrap();
+    let client = stream.local_addr().unwrap();
+    let mut dialed = Dialed::new(stream, Tcp::default());
+    dialed.write_all(&GREETING).await.unwrap();
+    dialed.read_exact(&mut GREETING.clone()).await.unwrap();
+    (dialed, client, server)
+}
+
+/// Sends and receives at once, as HTTP/2 does.
+async fn assert_echoes(dialed: &mut Dialed, data: &[u8]) {
+    let (mut from, mut to) = tokio::io::split(dialed);
+    let mut echoed = vec![0; data.len()];
+    let sending = async {
+        for piece in data.chunks(50_001) {
+            to.write_all(piece).await.unwrap();
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(sending, from.read_exact(&mut echoed)).1.unwrap();
+    assert!(echoed == data);
+}
+
+#[tokio::test]
+async fn a_stream_keeps_its_bytes_and_its_end_while_it_widens() {
+    let (mut dialed, ..) = greeted().await;
+    dialed.widen(Duration::ZERO);
+    assert_echoes(&mut dialed, &pattern(20 << 20)).await;
+    assert!(dialed.is_bonded());
+    dialed.write_all(b"last").await.unwrap();
+    dialed.shutdown().await.unwrap();
+    let mut rest = Vec::new();
+    dialed.read_to_end(&mut rest).await.unwrap();
+    assert_eq!(rest, b"last");
+}
+
+#[tokio::test]
+async fn a_short_link_gets_no_subflows() {
+    let (mut dialed, ..) = greeted().await;
+    dialed.widen(Duration::from_secs(60));
+    assert_echoes(&mut dialed, &pattern(4 << 20)).await;
+    assert!(!dialed.is_bonded());
+}
+
+#[tokio::test]
+async fn a_stream_goes_on_alone_if_its_server_knows_no_bonds() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    tokio::spawn(echo(listener.accept().await.unwrap().0));
+    tokio::spawn(connections(listener).for_each(|subflow| async {
+        // An HTTP/2 server begins with its settings.
+        let _ = subflow.unwrap().write_all(&[0; 30]).await;
+    }));
+    let mut dialed = Dialed::new(stream, Tcp::default());
+    assert_echoes(&mut dialed, &GREETING).await;
+    dialed.widen(Duration::ZERO);
+    assert_echoes(&mut dialed, &pattern(4 << 20)).await;
+    assert!(!dialed.is_bonded());
+}
+
+#[tokio::test]
+async fn subflows_that_do_not_know_the_opening_are_closed() {
+    let (mut dialed, client, server) = greeted().await;
+    let mut opening = Opening::default();
+    opening.record(&[b'Q'; 100]);
+    for index in 0..SUBFLOWS as u8 {
+        let mut subflow = TcpStream::connect(server).await.unwrap();
+        subflow
+            .write_all(&Hello { client, index, opening: opening.clone() }.encode())
+            .await
+            .unwrap();
+        assert_eq!(subflow.read(&mut [0]).await.unwrap(), 0);
+    }
+    assert_echoes(&mut dialed, &pattern(1 << 20)).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_only_begins_like_a_hello_keeps_its_bytes() {
+    let (_dialed, _, server) = greeted().await;
+    let mut stream = TcpStream::connect(server).await.unwrap();
+    stream.write_all(b"OZB").await.unwrap();
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    stream.write_all(b"ut no more").await.unwrap();
+    let mut echoed = [0; 13];
+    stream.read_exact(&mut echoed).await.unwrap();
+    assert_eq!(&echoed, b"OZBut no more");
+}
+
+async fn read(bond: &mut Bond<impl AsyncRead + AsyncWrite + Unpin>) -> io::Result<Vec<u8>> {
+    let mut bytes = [0; 100];
+    let mut buffer = ReadBuf::new(&mut bytes);
+    std::future::poll_fn(|cx| bond.poll_read(cx, &mut buffer)).await?;
+    Ok(buffer.filled().to_vec())
+}
+
+#[tokio::test]
+async fn the_end_of_the_first_connection_does_not_end_a_stream_whose_header_is_late() {
+    let (first, peer) = duplex(100);
+    let (subflows, mut peers): (Vec<DuplexStream>, Vec<_>) =
+        (0..SUBFLOWS).map(|_| duplex(100)).unzip();
+    let mut bond = Bond::new(first);
+    bond.widen(subflows, None);
+    drop(peer);
+    let late = async {
+        tokio::task::yield_now().await;
+        peers[0].write_all(&[&header(0)[..], b"data"].concat()).await.unwrap();
+    };
+    assert_eq!(tokio::join!(read(&mut bond), late).0.unwrap(), b"data");
+}
+
+#[tokio::test]
+async fn a_reset_of_any_subflow_fails_a_waiting_read() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (mut streams, mut peers) = (Vec::new(), Vec::new());
+    for _ in 0..=SUBFLOWS {
+        streams.push(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        peers.push(listener.accept().await.unwrap().0);
+    }
+    let mut bond = Bond::new(streams.remove(0));
+    bond.widen(streams, Some(0));
+    socket2::SockRef::from(&peers.remove(5)).set_linger(Some(Duration::ZERO)).unwrap();
+    assert_eq!(read(&mut bond).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}
