@@ -102,6 +102,11 @@ impl BlockSettings {
         self.stall_timeout / 4
     }
 
+    /// The bytes that a reader requests ahead of its position.
+    pub fn read_ahead_bytes(&self) -> u64 {
+        (self.read_ahead_chunks.max(1) as u64).saturating_mul(self.chunk_bytes as u64)
+    }
+
     /// Reads the block settings from the configuration.
     ///
     /// # Errors

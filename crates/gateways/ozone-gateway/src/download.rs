@@ -85,7 +85,7 @@ impl Download {
             reader,
             share,
             chunk_bytes: blocks.chunk_bytes as u64,
-            window_bytes: ((blocks.read_ahead_chunks + 1) * blocks.chunk_bytes) as u64,
+            window_bytes: blocks.read_ahead_bytes() + blocks.chunk_bytes as u64,
             remaining_bytes: length,
             watcher: None,
             returned: Instant::now(),

@@ -183,6 +183,14 @@ impl Reader {
         }
     }
 
+    /// Requests up to `bytes` of the range before the first read, while another block is still being read.
+    pub fn read_ahead(&mut self, bytes: u64) {
+        match self {
+            Self::Replicated(reader) => reader.read_ahead(bytes),
+            Self::Striped(reader) => reader.read_ahead(bytes),
+        }
+    }
+
     /// Returns the next piece of data, or `None` at the end of the range.
     ///
     /// # Errors

@@ -23,6 +23,6 @@ pub use exclude::{Exclude, ExcludeList};
 pub use finalize::{finalize_block, finalize_in_pipeline};
 pub use length::{BlockLength, Replicas, longest_replica};
 pub use location::{BlockLocation, Node, Pipeline};
-pub use reader::{BlockReader, block_chunks};
+pub use reader::{BlockReader, SHORT_BYTES_MAX, block_chunks};
 pub use striped::{BlockGroup, StripeReader, StripeWriter, group_length};
 pub use writer::{BlockWriter, Written};

@@ -24,8 +24,10 @@ use crate::{BlockError, Datanodes};
 
 /// The largest block, in bytes, that is fetched whole with one GetSmallFile request.
 const SMALL_BYTES_MAX: u64 = hdds_types::SMALL_BLOCK_BYTES_MAX as u64;
-/// The longest range, in bytes, whose data and checksums are fetched with one request.
-const SHORT_BYTES_MAX: u64 = 1 << 20;
+/// The longest range, in bytes, whose data already arrive when it is opened.
+pub const SHORT_BYTES_MAX: u64 = 1 << 20;
+/// A reader of short chunks leaves other readers half of the requests that may be in flight at a datanode.
+const REQUESTS_AHEAD_MAX: usize = 16;
 /// For a range read of a block above this size in bytes, only the overlapping part of the chunk
 /// list is fetched, and it is cached.
 const CACHED_BYTES_MIN: u64 = 1 << 20;
@@ -43,6 +45,8 @@ pub struct BlockReader {
     until: u64,
     /// Each chunk has a task, so that several are received and verified while the first is used.
     ahead: VecDeque<AbortOnDropHandle<Result<Bytes, BlockError>>>,
+    /// The bytes that those tasks read.
+    ahead_bytes: u64,
     /// The maximum bytes per read, if the reader was limited to save memory.
     piece_bytes: Option<NonZeroU64>,
 }
@@ -82,6 +86,7 @@ impl BlockReader {
             from: offset,
             until,
             ahead: VecDeque::new(),
+            ahead_bytes: 0,
             piece_bytes: None,
         })
     }
@@ -102,22 +107,40 @@ impl BlockReader {
                 self.piece_bytes.map_or(u64::MAX, u64::from).min(self.at_hand.len() as u64);
             return Ok(Some(self.at_hand.split_to(length as usize)));
         }
-        let limit = self.source.datanodes.settings().read_ahead_chunks.max(1);
-        while self.ahead.len() < self.piece_bytes.map_or(limit, |_| 1) {
-            let Some(chunk) = self.chunks.get(self.next) else { break };
-            let from = self.from.max(chunk.offset);
-            let end = self.until.min(chunk.offset + chunk.len);
-            let until =
-                self.piece_bytes.map_or(end, |bytes| end.min(from.saturating_add(bytes.get())));
-            let source = Arc::clone(&self.source);
-            let chunk = chunk.clone();
-            let task = tokio::spawn(async move { source.read(&chunk, from, until).await });
-            self.ahead.push_back(AbortOnDropHandle::new(task));
-            self.from = until;
-            self.next += usize::from(until == end);
+        if self.ahead.is_empty() {
+            self.request(u64::MAX);
+        }
+        if self.piece_bytes.is_none() {
+            self.read_ahead(self.source.datanodes.settings().read_ahead_bytes());
         }
         let Some(first) = self.ahead.pop_front() else { return Ok(None) };
-        first.await.map_err(task_failed)?.map(Some)
+        let piece = first.await.map_err(task_failed)??;
+        self.ahead_bytes -= piece.len() as u64;
+        Ok(Some(piece))
+    }
+
+    /// Requests the chunks that lie within the next `bytes` of the range.
+    pub fn read_ahead(&mut self, bytes: u64) {
+        while self.ahead.len() < REQUESTS_AHEAD_MAX
+            && self.request(bytes.saturating_sub(self.ahead_bytes))
+        {}
+    }
+
+    /// Requests the next piece, unless there is none or it is longer than `bytes_max`.
+    fn request(&mut self, bytes_max: u64) -> bool {
+        let Some(chunk) = self.chunks.get(self.next) else { return false };
+        let from = self.from.max(chunk.offset);
+        let end = self.until.min(chunk.offset + chunk.len);
+        let until = self.piece_bytes.map_or(end, |bytes| end.min(from.saturating_add(bytes.get())));
+        if until - from > bytes_max {
+            return false;
+        }
+        let (source, chunk) = (Arc::clone(&self.source), chunk.clone());
+        let task = tokio::spawn(async move { source.read(&chunk, from, until).await });
+        self.ahead.push_back(AbortOnDropHandle::new(task));
+        (self.from, self.ahead_bytes) = (until, self.ahead_bytes + until - from);
+        self.next += usize::from(until == end);
+        true
     }
 }
 

@@ -243,14 +243,36 @@ impl BlockWriter {
     /// The block failed; see [`Self::abandon`].
     #[compile_once]
     pub async fn finish(&mut self) -> Result<Written, BlockError> {
+        self.finish_on_majority().await?;
+        self.watch().await?;
+        Ok(self.written())
+    }
+
+    /// The first half of [`Self::finish`]: it returns once Raft has committed the block, which settles its BCSID and length.
+    /// Pass the commit of the key to [`Self::watch_during`] next.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
+    #[compile_once]
+    pub async fn finish_on_majority(&mut self) -> Result<Written, BlockError> {
         self.check()?;
         // As in Ozone, the last PutBlock carries eof even if nothing follows the one before it.
         if self.flushed < self.length || self.in_flight.is_empty() && self.bcsid == 0 {
             self.put_block(true);
         }
         while self.take_answer().await? {}
-        self.watch().await?;
         Ok(self.written())
+    }
+
+    /// Waits for the replicas of a finished block while `commit` runs, and returns its result once both are done. As in
+    /// [`Self::abandon`], a failed watch does not undo what Raft has committed.
+    pub async fn watch_during<T>(&mut self, commit: impl Future<Output = T>) -> T {
+        let (committed, watched) = tokio::join!(biased; commit, self.watch());
+        if let Err(error) = watched {
+            tracing::debug!(%error, "failed to watch a committed block");
+            self.datanodes.forget_raft_group(&self.pipeline);
+        }
+        committed
     }
 
     /// Commits the data written so far and waits for the replicas, but leaves the block open for

@@ -22,6 +22,7 @@ mod small;
 mod sync_watch;
 mod tags;
 mod tree;
+mod upcoming;
 pub mod upload;
 pub mod versions;
 mod writer;
@@ -48,7 +49,7 @@ use parts::parts;
 pub use reader::KeyReader;
 pub(crate) use reader::Relocations;
 pub(crate) use small::BlocksAhead;
-pub use small::SMALL_BYTES_MAX;
+pub use small::{BUFFERED_BYTES_MAX, SMALL_BYTES_MAX};
 pub(crate) use writer::ABSENT;
 pub use writer::{Condition, KeyWriter, NewKey, SHORT_CHUNK_BYTES};
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use compile_once::compile_once;
 use hdds_client::block::any::Writer;
 use hdds_client::block::sync_block;
-use hdds_client::{BlockError, BlockLocation, Chunk, Exclude, ExcludeList};
+use hdds_client::{BlockError, BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
 use invariant::invariant;
@@ -217,8 +217,34 @@ impl OpenKey {
             self.length += last.len() as u64;
             Box::pin(self.append(last)).await?;
         }
-        self.send_rest().await?;
+        self.send_buffer().await?;
+        let unwatched = self.finish_last_block().await?;
+        self.end_sending();
         check_stored(self.done.iter(), self.length);
+        match unwatched {
+            Some(mut block) => block.watch_during(self.sync_and_commit()).await,
+            None => self.sync_and_commit().await,
+        }
+    }
+
+    /// Returns the writer of a replicated block that only a majority is known to have.
+    async fn finish_last_block(&mut self) -> Result<Option<Box<BlockWriter>>, ClientError> {
+        if let Some(Writer::Replicated(block)) = &mut self.current {
+            match block.finish_on_majority().await {
+                Ok(written) => self.done.push((written.block, written.length)),
+                Err(error) => {
+                    self.recover(error, VecDeque::new()).await?;
+                    return self.finish_block().await.map(|()| None);
+                }
+            }
+            if let Some(Writer::Replicated(block)) = self.current.take() {
+                return Ok(Some(block));
+            }
+        }
+        self.finish_block().await.map(|()| None)
+    }
+
+    async fn sync_and_commit(&mut self) -> Result<Option<String>, ClientError> {
         for mut location in self.to_sync.take().unwrap_or_default() {
             if let Some((block, _)) = self.done.iter().find(|it| it.0.local == location.block.local)
             {
@@ -246,7 +272,10 @@ impl OpenKey {
     pub async fn finish_blocks(&mut self) -> Result<(), ClientError> {
         match self.secret {
             Secret::Gdpr(_) => Ok(()),
-            _ => self.send_rest().await,
+            _ => {
+                self.send_buffer().await?;
+                self.finish_block().await.map(|()| self.end_sending())
+            }
         }
     }
 
@@ -290,14 +319,15 @@ impl OpenKey {
         self.flush().await
     }
 
-    async fn send_rest(&mut self) -> Result<(), ClientError> {
+    /// Begins to send, with the last chunk of the block.
+    async fn send_buffer(&mut self) -> Result<(), ClientError> {
         self.begin_sending()?;
         let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
             self.next_chunk_bytes().await?;
             self.send(rest, true).await?;
         }
-        self.finish_block().await.map(|()| self.end_sending())
+        Ok(())
     }
 
     /// Makes all written data durable. The OM is updated only if there is a new block, because

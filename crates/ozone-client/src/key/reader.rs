@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use compile_once::compile_once;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use hdds_client::block::any::Reader;
 use hdds_client::{BlockError, BlockLocation, Node};
 use hdds_types::{ContainerId, LocalId};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::encryption::Cipher;
 use super::gdpr::{self, Decryptor};
 use super::moved::{self, unless_moved};
+use super::upcoming::{Opening, Upcoming};
 use super::{Key, KeySummary, extent};
 use crate::{ClientError, OzoneClient};
 
@@ -35,6 +36,8 @@ pub struct KeyReader {
     key: Key,
     /// Blocks still to be read, with the range in each.
     pending: VecDeque<Range>,
+    /// Cleared whenever `pending` changes other than by its first range becoming the current one.
+    upcoming: Upcoming,
     current: Option<(Range, Reader)>,
     length: u64,
     retries: u32,
@@ -56,8 +59,8 @@ pub(crate) struct Relocations(Arc<Mutex<HashMap<(ContainerId, LocalId), BlockLoc
 pub(super) struct Range {
     /// Index into the key's locations.
     pub block: usize,
-    offset: u64,
-    length: u64,
+    pub offset: u64,
+    pub length: u64,
     /// The offset of the range's first byte within the key.
     position: u64,
 }
@@ -121,6 +124,7 @@ impl OzoneClient {
             client,
             key,
             pending,
+            upcoming: Upcoming::default(),
             current,
             length,
             retries: 0,
@@ -190,6 +194,7 @@ impl KeyReader {
     /// Frees what was read ahead. The reader goes on from its position as after [`Self::narrow`], or with `None` reads ahead again.
     pub fn restart(&mut self, piece_bytes: Option<NonZeroU64>) {
         self.piece_bytes = piece_bytes;
+        self.upcoming.clear();
         if let Some((range, _)) = self.current.take().filter(|(range, _)| range.length > 0) {
             self.pending.push_front(range);
         }
@@ -272,24 +277,15 @@ impl KeyReader {
     }
 
     async fn step(&mut self) -> Result<Step, BlockError> {
-        let Some((range, reader)) = &mut self.current else {
-            let Some(range) = self.pending.front().cloned() else { return Ok(Step::End) };
-            let location = &self.key.locations[range.block];
-            let (blocks, replication) = (&self.client.blocks, self.key.summary.replication);
-            let opening =
-                pin!(Reader::open(blocks, location, replication, range.offset, range.length));
-            let mut reader = match unless_moved(&self.client, &self.key, range.block, opening).await
-            {
-                Ok(opened) => opened?,
-                Err(found) => return Ok(Step::Moved(found)),
-            };
-            if let Some(bytes) = self.piece_bytes {
-                reader.narrow(bytes);
-            }
-            self.pending.pop_front();
-            self.current = Some((range, reader));
-            return Ok(Step::BlockDone);
-        };
+        let Some((range, reader)) = &mut self.current else { return self.open_block().await };
+        if self.piece_bytes.is_none() {
+            self.upcoming.advance(
+                &self.client.blocks,
+                &self.key,
+                self.pending.iter(),
+                range.length,
+            );
+        }
         let piece =
             match unless_moved(&self.client, &self.key, range.block, pin!(reader.next())).await {
                 Ok(piece) => piece?,
@@ -312,6 +308,35 @@ impl KeyReader {
                 message: "the block is shorter than its length in the key's metadata",
             }),
         }
+    }
+
+    async fn open_block(&mut self) -> Result<Step, BlockError> {
+        let Some(range) = self.pending.front().cloned() else { return Ok(Step::End) };
+        let (blocks, replication) = (&self.client.blocks, self.key.summary.replication);
+        // If this fails or is cancelled, the later blocks must not take the place of this one.
+        let mut upcoming = std::mem::take(&mut self.upcoming);
+        let begun = upcoming.pop();
+        if self.piece_bytes.is_none() {
+            upcoming.advance(blocks, &self.key, self.pending.iter().skip(1), range.length);
+        }
+        let (location, Range { offset, length, .. }) =
+            (&self.key.locations[range.block], range.clone());
+        let opening = pin!(async {
+            match OptionFuture::from(begun.map(Opening::reader)).await.flatten() {
+                Some(reader) => Ok(reader),
+                None => Reader::open(blocks, location, replication, offset, length).await,
+            }
+        });
+        let mut reader = match unless_moved(&self.client, &self.key, range.block, opening).await {
+            Ok(opened) => opened?,
+            Err(found) => return Ok(Step::Moved(found)),
+        };
+        if let Some(bytes) = self.piece_bytes {
+            reader.narrow(bytes);
+        }
+        self.pending.pop_front();
+        (self.current, self.upcoming) = (Some((range, reader)), upcoming);
+        Ok(Step::BlockDone)
     }
 
     /// Refetches the block locations after a read error, so that the read resumes at the failed
@@ -389,6 +414,7 @@ impl KeyReader {
     /// Switches to the block locations of `found`. Returns false if `found` has different data than
     /// the key being read.
     fn move_to(&mut self, found: &Key) -> bool {
+        self.upcoming.clear();
         if let Some((range, _)) = self.current.take() {
             self.pending.push_front(range);
         }

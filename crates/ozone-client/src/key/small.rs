@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdds_client::block::any::exclusions;
-use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
+use hdds_client::{BlockLocation, BlockWriter, Chunk, ExcludeList};
 use hdds_types::ReplicationConfig;
 use om_proto::abort::Abort;
 use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
@@ -20,17 +20,17 @@ use parking_lot::Mutex;
 
 use super::committed::Answers;
 use super::open_key::{OpenKey, wire};
+use super::writer::SHORT_CHUNK_BYTES;
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
-/// The largest key, in bytes, that counts as small and can be written with one OM request.
+/// The largest key, in bytes, that counts as small: it shares a file with others, and is replicated also in an erasure-coded bucket.
 pub const SMALL_BYTES_MAX: usize = hdds_types::SMALL_BLOCK_BYTES_MAX;
-/// The age after which a reserved block is discarded, because its container may have been closed.
+/// The largest key, in bytes, that is kept in memory until it is closed, and written with one OM request.
+pub const BUFFERED_BYTES_MAX: usize = SHORT_CHUNK_BYTES;
+/// The age after which a reserved block is discarded, because its container may have been closed. A client that writes two keys
+/// within this time is expected to write more, and reserves blocks.
 const FRESH: Duration = Duration::from_secs(60);
-/// A client that writes this many small keys within [`BUSY`] is expected to write more, and
-/// reserves blocks.
-const BUSY_KEYS: u32 = 2;
-const BUSY: Duration = Duration::from_secs(1);
 /// The maximum number of reserved blocks per user and bucket.
 const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
@@ -47,14 +47,20 @@ struct PoolKey {
     user: Arc<str>,
     volume: String,
     bucket: String,
+    /// The replication config of a small key can differ from that of a larger one.
+    is_small: bool,
 }
 
 #[derive(Default)]
 struct BlockPool {
     blocks: Vec<SpareBlock>,
-    /// The number of small keys written in the interval that began at `since`.
-    keys: u32,
-    since: Option<Instant>,
+    last_write: Option<Instant>,
+}
+
+impl BlockPool {
+    fn is_in_use(&self) -> bool {
+        self.last_write.is_some_and(|at| at.elapsed() < FRESH)
+    }
 }
 
 /// A block for a small key.
@@ -73,8 +79,14 @@ impl BlocksAhead {
         work: impl FnOnce(&mut BlockPool) -> T,
     ) -> T {
         let (volume, bucket) = (args.volume_name.clone(), args.bucket_name.clone());
-        let pool_key = PoolKey { user: client.user.clone(), volume, bucket };
-        work(self.pools.lock().entry(pool_key).or_default())
+        let pool_key =
+            PoolKey { user: client.user.clone(), volume, bucket, is_small: is_small(args) };
+        let mut pools = self.pools.lock();
+        // Before the map grows. The Ozone Manager frees the blocks of these pools by itself.
+        if pools.len() == pools.capacity() && !pools.contains_key(&pool_key) {
+            pools.retain(|_, pool| pool.is_in_use());
+        }
+        work(pools.entry(pool_key).or_default())
     }
 
     /// Takes the newest reserved block if its replication config fits. Older blocks are left to
@@ -103,18 +115,12 @@ impl BlocksAhead {
         unused.collect()
     }
 
-    /// Counts a small key write, and returns whether its commit should reserve a block for the next
-    /// key.
+    /// Notes the write of a key, and returns whether its commit should reserve a block for the next one.
     pub fn wants(&self, client: &OzoneClient, args: &KeyArgs) -> bool {
-        let now = Instant::now();
         self.pool(client, args, |pool| {
-            if pool.since.is_none_or(|since| now - since > BUSY) {
-                // A client that was busy in the previous interval stays busy.
-                pool.keys = if pool.keys >= BUSY_KEYS { BUSY_KEYS - 1 } else { 0 };
-                pool.since = Some(now);
-            }
-            pool.keys += 1;
-            pool.keys >= BUSY_KEYS && pool.blocks.len() < WAITING_MAX
+            let is_busy = pool.is_in_use();
+            pool.last_write = Some(Instant::now());
+            is_busy && pool.blocks.len() < WAITING_MAX
         })
     }
 
@@ -133,6 +139,11 @@ impl BlocksAhead {
 /// Whether a key of the size that these arguments name is small.
 pub(super) fn is_small(args: &KeyArgs) -> bool {
     (1..=SMALL_BYTES_MAX as u64).contains(&args.data_size.unwrap_or(0))
+}
+
+/// Whether a key of that size can be written to a reserved block.
+pub(super) fn is_buffered(args: &KeyArgs) -> bool {
+    (1..=BUFFERED_BYTES_MAX as u64).contains(&args.data_size.unwrap_or(0))
 }
 
 /// A key whose data stay in memory until it is closed, and then go to a reserved block.
@@ -175,11 +186,12 @@ impl SmallKey {
         self.block.replication
     }
 
-    /// Appends data unless the key would no longer be small.
+    /// Appends data unless the key would outgrow the size for which its block was reserved.
     pub fn try_append(&mut self, data: &[u8]) -> bool {
-        let fits = !self.is_incomplete && self.data.len() + data.len() <= SMALL_BYTES_MAX;
+        let limit = if is_small(&self.args) { SMALL_BYTES_MAX } else { BUFFERED_BYTES_MAX };
+        let fits = !self.is_incomplete && self.data.len() + data.len() <= limit;
         if fits {
-            self.data.extend(data, SMALL_BYTES_MAX);
+            self.data.extend(data, limit);
         }
         fits
     }
@@ -215,7 +227,7 @@ impl SmallKey {
     async fn put(&mut self) -> Result<Put, ClientError> {
         let mut writer = BlockWriter::new(&self.client.blocks, &self.block.location)?;
         let written = match writer.write_chunk(Chunk::from(&*self.data), true).await {
-            Ok(()) => writer.finish().await,
+            Ok(()) => writer.finish_on_majority().await,
             Err(error) => Err(error),
         };
         let written = match written {
@@ -228,9 +240,6 @@ impl SmallKey {
                 return Ok(Put::MustOpen);
             }
         };
-        for node in written.failed_nodes {
-            self.exclude.add(Exclude::Node(node));
-        }
         let key_args = Box::new(KeyArgs {
             data_size: Some(written.length),
             key_locations: vec![wire(written.block, written.length)],
@@ -238,7 +247,8 @@ impl SmallKey {
             sort_datanodes: None,
             ..self.create.clone()
         });
-        match self.client.commit_key(&self.args, key_args, Session::New, self.replication()).await {
+        let commit = self.client.commit_key(&self.args, key_args, Session::New, self.replication());
+        match writer.watch_during(commit).await {
             Err(error) if error.status() == Some(Status::KeyNotFound) => Ok(Put::MustOpen),
             committed => committed.map(Put::Committed),
         }
@@ -271,7 +281,7 @@ impl OzoneClient {
         };
         let is_replicated = matches!(replication, ReplicationConfig::Ratis(_));
         // A writer that does not know its size in advance cannot use a reserved block.
-        let was_announced = is_small(bucket) && is_small(&key_args);
+        let was_announced = is_buffered(bucket) && is_buffered(&key_args);
         let reserves = is_plain && is_replicated && was_announced && self.ahead.wants(self, bucket);
         let commit = CommitKeyRequest {
             key_args: *key_args,

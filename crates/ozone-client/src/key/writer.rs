@@ -14,7 +14,7 @@ use om_proto::{CreateFileRequest, KeyArgs};
 
 use super::gdpr::{self, Encryptor};
 use super::open_key::OpenKey;
-use super::small::{SmallKey, is_small};
+use super::small::{SmallKey, is_buffered, is_small};
 use super::{Key, KeySummary, key_args};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient, names, replication};
@@ -130,7 +130,7 @@ impl OzoneClient {
         metadata: BTreeMap<String, String>,
         gdpr: Option<Encryptor>,
     ) -> Result<KeyWriter, ClientError> {
-        if is_small(&args)
+        if is_buffered(&args)
             && gdpr.is_none()
             && args.multipart_number.is_none()
             && let Some(block) = self.ahead.take(self, &create)
@@ -219,7 +219,7 @@ impl OzoneClient {
         new: &NewKey,
     ) -> Result<Option<KeyWriter>, ClientError> {
         let (args, create) = self.opening(volume, bucket, key, new)?;
-        let block = is_small(&args).then(|| self.ahead.take(self, &create)).flatten();
+        let block = is_buffered(&args).then(|| self.ahead.take(self, &create)).flatten();
         Ok(block.map(|block| SmallKey::new(self, args, create, new.metadata.clone(), block).into()))
     }
 

@@ -68,6 +68,19 @@ async fn a_small_key_takes_one_request_unless_it_outgrows_its_size() {
 }
 
 #[tokio::test]
+async fn a_larger_key_takes_one_request_too_but_never_the_block_of_a_small_one() {
+    let cluster = FakeCluster::start(3).await;
+    let (om, _server, client) = with_reserved_block(&cluster).await;
+    for key in ["second", "third"] {
+        let new = NewKey { size: SMALL_BYTES_MAX as u64 + 1, ..NewKey::default() };
+        let mut writer = client.create_key("vol1", "buck1", key, new).await.unwrap();
+        writer.write(vec![7; SMALL_BYTES_MAX + 1].into()).await.unwrap();
+        writer.close().await.unwrap();
+    }
+    assert_eq!(sent(&om), [Type::CreateKey, Type::CommitKey, Type::CommitKey]);
+}
+
+#[tokio::test]
 async fn a_small_key_that_failed_to_open_is_not_committed_with_part_of_its_data() {
     let cluster = FakeCluster::start(3).await;
     let (om, _server, client) = with_reserved_block(&cluster).await;

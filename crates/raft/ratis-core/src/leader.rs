@@ -27,6 +27,8 @@ use crate::types::{Millis, PeerId, TermIndex, from_wire, to_wire};
 const CALL_TERM_SHIFT: u32 = 40;
 /// The bits of a term that a call id carries; keeps the id positive for Java.
 const CALL_TERM_MASK: u64 = (1 << 23) - 1;
+/// How many heartbeats reads can add to an unanswered one. Later reads share the next.
+const HEARTBEAT_OVERLAPS_MAX: u8 = 4;
 
 /// The state of a member in the leader role.
 #[derive(Debug)]
@@ -424,11 +426,12 @@ impl Core {
         if self.now >= self.periodic_heartbeat_at(peer) || leading.must_probe(id, peer) {
             return true;
         }
-        if peer.heartbeat.is_some() && !rested {
-            return false;
+        let unread = leading.reads.iter().any(|read| read.waits_for_heartbeat_to(peer));
+        if let Some(unanswered) = peer.heartbeat.filter(|_| !rested) {
+            // On a long link, a read would otherwise wait for the rest of this round trip before its own.
+            return unread && unanswered.overlaps < HEARTBEAT_OVERLAPS_MAX;
         }
         let commit_unsent = self.commit_news_at(peer).is_some_and(|at| self.now >= at);
-        let unread = leading.reads.iter().any(|read| read.waits_for_heartbeat_to(peer));
         let news = leading.staging.as_ref().is_some_and(|it| it.has_news_for(id, peer.sent_call));
         commit_unsent || unread || news
     }
@@ -451,7 +454,8 @@ impl Core {
         let call = leading.next_call();
         let Some(peer) = leading.progress.get_mut(id) else { return };
         let first = previous.map(|at| at.index.saturating_add(1));
-        peer.heartbeat = Some(Heartbeat { call, first, sent_at: now });
+        let overlaps = peer.heartbeat.map_or(0, |it| it.overlaps.saturating_add(1));
+        peer.heartbeat = Some(Heartbeat { call, first, sent_at: now, overlaps });
         peer.asked(now);
         peer.last_heartbeat = Some(now);
         peer.sent_call = call;
@@ -507,7 +511,7 @@ impl Core {
             peer.heartbeat = None;
         }
         let absence = now.saturating_sub(peer.last_reply.max(leading.since));
-        peer.spoke(now, heartbeat.is_some());
+        peer.spoke(now, heartbeat.is_some() || reply.is_hearbeat);
         let result = AppendResult::try_from(reply.result);
         if !matches!(result, Ok(AppendResult::NotLeader) | Err(_)) {
             // A successful append enables pipelining and a rejection disables it. The leader then

@@ -25,6 +25,8 @@ pub(crate) struct Heartbeat {
     /// The index that follows the heartbeat's previous entry.
     pub(crate) first: Option<u64>,
     pub(crate) sent_at: Millis,
+    /// How many heartbeats in a row before it were replaced while they were unanswered.
+    pub(crate) overlaps: u8,
 }
 
 /// The leader's replication state for one follower.

@@ -40,13 +40,13 @@ impl StripeReader {
     ) -> Result<Self, BlockError> {
         let mut group = BlockGroup::new(datanodes, location, ec)?;
         let rest = group.limit_to(offset..offset.saturating_add(length));
-        let (settings, piece_bytes) = (datanodes.settings(), group.layout.stripe_bytes());
-        let ahead_bytes = settings.read_ahead_chunks.saturating_mul(settings.chunk_bytes);
+        let piece_bytes = group.layout.stripe_bytes();
         Ok(Self {
             group: Arc::new(group),
             rest,
             ahead: VecDeque::new(),
-            stripes_ahead_max: (ahead_bytes / piece_bytes as usize).max(1),
+            stripes_ahead_max: (datanodes.settings().read_ahead_bytes() / piece_bytes).max(1)
+                as usize,
             piece_bytes,
             ready: VecDeque::new(),
         })
@@ -64,7 +64,7 @@ impl StripeReader {
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
         if self.ready.is_empty() {
             while self.ahead.len() < self.stripes_ahead_max && !self.rest.is_empty() {
-                self.read_ahead();
+                self.request();
             }
             if let Some(first) = self.ahead.front_mut() {
                 let cells = first.await;
@@ -75,7 +75,15 @@ impl StripeReader {
         Ok(self.ready.pop_front())
     }
 
-    fn read_ahead(&mut self) {
+    /// Requests the stripes that lie within the next `bytes` of the range.
+    pub fn read_ahead(&mut self, bytes: u64) {
+        let stripes = self.stripes_ahead_max.min((bytes / self.piece_bytes) as usize);
+        while self.ahead.len() < stripes && !self.rest.is_empty() {
+            self.request();
+        }
+    }
+
+    fn request(&mut self) {
         let (group, layout) = (Arc::clone(&self.group), self.group.layout);
         let stripe_bytes = layout.stripe_bytes();
         let (stripe, from) = (self.rest.start / stripe_bytes, self.rest.start % stripe_bytes);

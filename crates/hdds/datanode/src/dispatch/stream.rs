@@ -123,10 +123,10 @@ pub(super) fn plan_chunk(
         let len = step.min(end - at);
         let (first, count) = ((at / unit) as usize, len.div_ceil(unit) as usize);
         let checksums = if none {
-            ChecksumData { bytes_per_checksum: 0, checksums: Vec::new(), ..sums.clone() }
+            ChecksumData { bytes_per_checksum: 0, checksums: Vec::new(), ..*sums }
         } else {
             let checksums = sums.checksums.iter().skip(first).take(count).cloned().collect();
-            ChecksumData { checksums, ..sums.clone() }
+            ChecksumData { checksums, ..*sums }
         };
         pieces.push_back(Piece { offset: chunk.offset + at, len, checksums });
         at += len;

@@ -131,6 +131,17 @@ fn reads_under_a_lease_get_the_commit_index_without_heartbeats() {
 }
 
 #[test]
+fn a_read_does_not_wait_for_the_heartbeat_of_an_earlier_one() {
+    let (mut a, heartbeat) = leader();
+    grant(&mut a, &heartbeat, 0);
+    let mut heartbeats_of_read = |id| {
+        a.act(|core, now| core.read(now, RequestId(id)));
+        a.appends_to("b").len()
+    };
+    assert_eq!([1, 2, 3, 4, 5, 6, 7].map(&mut heartbeats_of_read), [1, 1, 1, 1, 1, 0, 0]);
+}
+
+#[test]
 fn a_renewal_extends_the_lease_before_it_expires() {
     let (mut a, heartbeat) = leader();
     grant(&mut a, &heartbeat, LEASE);

@@ -61,14 +61,31 @@ pub(crate) fn prepare(
             return Err(Failure::new(Status::InvalidRequest, message));
         }
         encryption::share_with_part(args, &bucket, ns, caller)?;
-        return Ok(None);
+        return blocks_of_part(args, &bucket, ns, caller.rules);
     }
     let replication = replication::of_new_key(args, &bucket.info, ns.agreed)?;
     if args.data_size.is_none_or(|size| size.cast_signed() <= 0) {
         args.data_size = Some(blocks_min * ns.agreed.block_bytes);
     }
-    let count = blocks_for(args.data_size.unwrap_or(0), replication, caller.rules);
-    Ok((count > 0).then(|| BlocksWanted { count, replication, exclude: Default::default() }))
+    Ok(blocks_for(args.data_size.unwrap_or(0), replication, caller.rules))
+}
+
+/// Ozonide's client gets the blocks of a part with its open key, which saves it a request. Java's gets none, as from Java Ozone.
+fn blocks_of_part(
+    args: &KeyArgs,
+    bucket: &Bucket,
+    ns: &Namespace<'_>,
+    rules: &Rules,
+) -> Result<Option<BlocksWanted>, Failure> {
+    let Some(id) = args.multipart_upload_id.as_deref().filter(|_| args.tell_upload()) else {
+        return Ok(None);
+    };
+    match uploads::open_key(ns, bucket, &args.key_name, id) {
+        Ok(upload) => Ok(blocks_for(args.data_size(), replication::of_stored(&upload), rules)),
+        // Whether the upload exists is decided when the request is applied.
+        Err(Failure::Rejected(_)) => Ok(None),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Rejects the rewrite of a file that is open for writing. An hsync within a block does not change
@@ -82,13 +99,14 @@ fn check_rewritable(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<(
     Err(Failure::new(Status::InvalidRequest, message))
 }
 
-fn blocks_for(bytes: u64, replication: ReplicationConfig, rules: &Rules) -> usize {
+fn blocks_for(bytes: u64, replication: ReplicationConfig, rules: &Rules) -> Option<BlocksWanted> {
     let data_units = match replication {
         ReplicationConfig::Ec(ec) => u64::from(ec.data),
         ReplicationConfig::Ratis(_) | ReplicationConfig::StandAlone(_) => 1,
     };
     let blocks = bytes.div_ceil(rules.agreed.block_bytes.max(1) * data_units);
-    blocks.min(rules.preallocated_blocks_max) as usize
+    let count = blocks.min(rules.preallocated_blocks_max) as usize;
+    (count > 0).then(|| BlocksWanted { count, replication, exclude: Default::default() })
 }
 
 /// The quota usage that is freed when the key at this leaf is overwritten.

@@ -163,6 +163,20 @@ fn an_upload_becomes_a_key_of_its_named_parts_in_every_layout() {
 }
 
 #[test]
+fn ozonides_client_gets_the_block_of_a_part_with_its_open_key() {
+    let mut om = Om::with_bucket(ObjectStore);
+    let id = initiate(&mut om, "key");
+    let open = |id: &str| {
+        let mut request = open_part("key", id, 1, PART);
+        request.create_key_request.as_mut().unwrap().key_args.tell_upload = Some(true);
+        request
+    };
+    let opened = om.ok(open(&id)).create_key_response.unwrap().key_info.unwrap();
+    assert_eq!(opened.key_location_list[0].key_locations.len(), 1);
+    assert_eq!(om.rejected(open("unknown")).0, Status::NoSuchMultipartUploadError);
+}
+
+#[test]
 fn a_part_that_is_sent_again_replaces_the_old_one_and_its_blocks_are_reclaimed() {
     let mut om = Om::with_bucket(ObjectStore);
     let id = initiate(&mut om, "key");
