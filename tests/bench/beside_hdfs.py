@@ -3,7 +3,7 @@
   tests/bench/run beside-hdfs [--rounds 1] [--callers 4] [--oms 1] [--file-bytes 0] [--standalone] [-D KEY=VALUE] [ROW ...]
 
 Starts one cluster after the other, each with three datanodes, three replicas and a process for each daemon, and runs the same client on it.
-The figures are medians of the rounds. HDFS first gets rounds to warm up, and the time of its JIT compiler threads is not charged to it.
+The figures are medians of the rounds. Both first get rounds to warm up, and the time of JIT compiler threads is not charged to HDFS.
 By default Ozonide syncs file data and HDFS does not; -D dfs.datanode.synconclose=true or -D hdds.container.chunk.write.sync=false aligns them.
 Needs a JDK 17 and Maven, and three times the written bytes on disk: 3 GB by default. Exit code 69 if the jars could not be downloaded.
 """
@@ -24,14 +24,14 @@ from collections.abc import Iterator
 from tests.bench.arguments import Parser
 from tests.bench.cluster import temporary_clusters
 from tests.bench.measure import HERE, cpu_seconds_of, resident_mib_of
-from tests.harness.apache_hdfs import Client, Hdfs
+from tests.harness.apache_hdfs import Client, Hdfs, HdfsWithStandby
 from tests.harness.ozonide_hdfs import Ozonide
 
 TASKS = 4
 METADATA = ["create_write", "open_read", "rename", "delete"]
 DATA = ["write", "read"]
 # The groups of daemons, by the start of their names.
-ROLES = {"namenode": "NameNode", "dn": "datanodes", "hdfs": "gateway", "om": "OM", "scm": "SCM"}
+ROLES = {"namenode": "NameNode", "journal": "NameNode", "dn": "datanodes", "hdfs": "gateway", "om": "OM", "scm": "SCM"}
 
 
 @dataclasses.dataclass
@@ -173,12 +173,12 @@ def print_tables(options: argparse.Namespace, ours: dict[str, Cost], theirs: dic
 def main() -> None:
     parser = Parser(__doc__)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"some of: {' '.join(METADATA + DATA)}")
-    parser.add_argument("--warm-up", type=int, default=3, help="earlier rounds for the JVMs of HDFS (default: %(default)s)")
+    parser.add_argument("--warm-up", type=int, default=3, help="earlier rounds on both (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=1, help="rounds that are counted (default: %(default)s)")
     parser.add_argument("--files", type=int, default=5000, help="files of an NNBench job (default: %(default)s)")
     parser.add_argument("--callers", type=int, default=TASKS, help="concurrent tasks of an NNBench job (default: %(default)s)")
     parser.add_argument("--file-bytes", type=int, default=0, help="size of NNBench's files, which `open_read` reads (default: %(default)s)")
-    parser.add_argument("--oms", type=int, choices=(1, 3), default=1, help="Ozone Managers; HDFS keeps one NameNode (default: %(default)s)")
+    parser.add_argument("--oms", type=int, choices=(1, 3), default=1, help="with 3, HDFS has a standby and JournalNodes (default: %(default)s)")
     parser.add_argument("--megabytes", type=int, default=256, help="MiB of a TestDFSIO job (default: %(default)s)")
     parser.add_settings("-D", "a setting for the daemons of both")
     parser.add_argument("--standalone", action="store_true", help="measure `ozone hdfs` instead of the embedded gateways")
@@ -197,9 +197,9 @@ def main() -> None:
     own = {"hdds.heartbeat.interval": "3s"}
     with temporary_clusters(options.ozone) as clusters:
         servers = clusters.start(Ozonide(clusters.binary, clusters.root, own | settings, ["hdfs"], options.oms, not options.standalone))
-        ours = measure(servers, options, 0, options.profile)
+        ours = measure(servers, options, options.warm_up, options.profile)
     if not options.only_ours:
         with temporary_clusters(options.ozone) as clusters:
-            theirs = measure(clusters.start(Hdfs(clusters.root, settings)), options, options.warm_up, None)
+            theirs = measure(clusters.start((Hdfs if options.oms == 1 else HdfsWithStandby)(clusters.root, settings)), options, options.warm_up, None)
     print("Processor:", *re.findall(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())[:1])
     print_tables(options, ours, theirs)

@@ -1,6 +1,7 @@
 """CPU time, memory and disk space of Ozonide and of MinIO under the same S3 load, as medians of alternating rounds.
 
-Ozonide has a process for each daemon, and either three replicas on three datanodes or rs-3-2 on five. MinIO erasure-codes over four
+Ozonide has a process for each daemon, and either three replicas on three datanodes or rs-3-2 on five. Once, the gateway is inside a datanode.
+ MinIO erasure-codes over four
 directories, with four processes or with one. Needs Go, root, and `minio` in PATH.
 """
 
@@ -19,7 +20,7 @@ from tests.bench.cluster import OBS, running, temporary_clusters
 from tests.bench.measure import HERE, daemons, print_row, resident_mib_of
 from tests.bench.s3 import USER, configure_minio, start_gateway, start_minio
 from tests.harness.cluster import Cluster
-from tests.harness.ports import HOST
+from tests.harness.ports import HOST, listens
 
 GATEWAY = f"{HOST}:9878"
 # Several MinIO processes do not take a loopback address for theirs.
@@ -28,17 +29,22 @@ CLONE_NEWNET = 0x40000000
 SETTINGS = {"ozone.s3g.http-address": GATEWAY, "ozonide.s3.access.control": "true"}
 # Rows of s3_load.go, and the bytes that the large ones write.
 SMALL = {"put10k": "10 KB PUT", "get10k": "10 KB GET", "head": "HEAD", "list1000": "listing of 1,000 objects", "delete": "DELETE"}
-LARGE = {"put32m": "32 MB PUT", "get32m": "32 MB GET", "range8k": "8 KB range of such an object"}
-LARGE_BYTES = 24 * 32 << 20
+LARGE = {"put1m": "1 MB PUT", "get1m": "1 MB GET", "put32m": "32 MB PUT", "get32m": "32 MB GET", "range8k": "8 KB range of such an object"}
+LARGE_BYTES = 400 + 24 * 32 << 20
 
 # The daemons, their S3 address, and the user's secret.
 Store = tuple[Cluster, str, str]
 
 
 @contextlib.contextmanager
-def ozonide(ozone: pathlib.Path, datanodes: int, kind: str, replication: str) -> Iterator[Store]:
+def ozonide(ozone: pathlib.Path, datanodes: int, kind: str, replication: str, is_embedded: bool = False) -> Iterator[Store]:
     with running(ozone, SETTINGS | {"hdds.scm.safemode.min.datanode": datanodes}, datanodes=datanodes) as cluster:
         secret = start_gateway(cluster, GATEWAY)
+        if is_embedded:
+            cluster.down("s3g", "dn1")
+            cluster.configure("dn1", {"ozonide.s3.embedded": "true"})
+            cluster.wait_for("the gateway", lambda: listens(GATEWAY), cluster.start_daemon("dn1"))
+            cluster.wait_for("writes", cluster.client.can_write, interval=1)
         cluster.run("sh", "bucket", "create", "/s3v/bench", "--layout", OBS, "--user", USER, "--type", kind, "--replication", replication)
         yield cluster, GATEWAY, secret
 
@@ -71,7 +77,7 @@ def measure(client: str, cluster: Cluster, address: str, secret: str) -> Iterato
             if name in rows:
                 yield f"CPU per {rows[name]} (ms)", float(cpu)
     yield "Memory afterwards (MiB)", resident_mib_of(pids)
-    yield "Disk space per byte of 32 MB objects", (data_bytes() - before) / LARGE_BYTES
+    yield "Disk space per byte of these objects", (data_bytes() - before) / LARGE_BYTES
 
 
 def main() -> None:
@@ -80,6 +86,7 @@ def main() -> None:
     options = parser.parse_args()
     stores = {
         "Three replicas": lambda: ozonide(options.ozone, 3, "RATIS", "THREE"),
+        "Inside a datanode": lambda: ozonide(options.ozone, 3, "RATIS", "THREE", is_embedded=True),
         "rs-3-2": lambda: ozonide(options.ozone, 5, "EC", "rs-3-2-1024k"),
         "MinIO, four processes": lambda: minio(is_distributed=True),
         "MinIO, one process": lambda: minio(is_distributed=False),

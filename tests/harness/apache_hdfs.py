@@ -1,5 +1,6 @@
 """A cluster of Apache HDFS with a JVM for each daemon, and Hadoop's client without any Ozone jar."""
 
+import functools
 import getpass
 import json
 import pathlib
@@ -21,6 +22,11 @@ USERS: dict[str, object] = {"hadoop.user.group.static.mapping.overrides": GROUPS
 
 SECONDS_MAX = 900
 SERVER = "org.apache.hadoop.hdfs.server"
+MAINS = {
+    "namenode": f"{SERVER}.namenode.NameNode",
+    "dn": f"{SERVER}.datanode.DataNode",
+    "journal": "org.apache.hadoop.hdfs.qjournal.server.JournalNode",
+}
 # WebHDFS needs the first option on Java 17. The second keeps the compiler threads alive, and with them their CPU time in /proc.
 SERVER_OPTIONS = "--add-opens=java.base/java.lang=ALL-UNNAMED -XX:-UseDynamicNumberOfCompilerThreads"
 SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
@@ -92,34 +98,83 @@ class Hdfs(Cluster):
     def __init__(self, root: pathlib.Path, settings: dict[str, object], datanodes: int = DATANODES) -> None:
         super().__init__("java", root, {})
         self.skip_fsck("this is not Ozone")
-        jars = ":".join(resolved(DAEMONS_POM))
         self.datanodes = [f"dn{i}" for i in range(1, datanodes + 1)]
         addresses = (f"{HOST}:{port}" for port in range(free_ports(2 + 3 * datanodes), 65536))
         self.address, self.web = next(addresses), next(addresses)
         common = {"dfs.namenode.http-address": self.web, "dfs.datanode.hostname": HOST} | settings
         for name in ["namenode", *self.datanodes]:
-            conf, data = root / "conf" / name, root / "data" / name
             own = {f"dfs.datanode.{port}": next(addresses) for port in ("address", "ipc.address", "http.address") if name != "namenode"}
-            write_hadoop_site(conf, "core-site.xml", {"fs.defaultFS": f"hdfs://{self.address}", "hadoop.tmp.dir": data})
-            write_hadoop_site(conf, "hdfs-site.xml", common | own)
-            (conf / "log4j.properties").write_text(SERVER_LOG)
-            (conf / "options").write_text(f'{SERVER_OPTIONS} -cp "{conf}:{jars}"')
+            self.configure(name, common | own)
+
+    @functools.cached_property
+    def jars(self) -> str:
+        return ":".join(resolved(DAEMONS_POM))
+
+    def configure(self, name: str, settings: dict[str, object]) -> None:
+        conf, data = self.root / "conf" / name, self.root / "data" / name
+        write_hadoop_site(conf, "core-site.xml", {"fs.defaultFS": f"hdfs://{self.address}", "hadoop.tmp.dir": data})
+        write_hadoop_site(conf, "hdfs-site.xml", settings)
+        (conf / "log4j.properties").write_text(SERVER_LOG)
+        (conf / "options").write_text(f'{SERVER_OPTIONS} -cp "{conf}:{self.jars}"')
 
     def words(self, name: str) -> list[str]:
-        main = "namenode.NameNode" if name == "namenode" else "datanode.DataNode"
-        return [f"@{self.root / 'conf' / name / 'options'}", f"{SERVER}.{main}"]
+        return [f"@{self.root / 'conf' / name / 'options'}", MAINS[name.rstrip("0123456789")]]
 
     def live_datanodes(self) -> int:
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(f"http://{self.web}/jmx?qry=Hadoop:service=NameNode,name=FSNamesystemState", timeout=60) as response:
             return sum(bean["NumLiveDataNodes"] for bean in json.load(response)["beans"])
 
-    def start(self) -> None:
-        formatting = self.spawn("namenode", *self.words("namenode"), "-format", "-nonInteractive")
+    def start_namenode(self, name: str, address: str, preparation: str) -> None:
+        formatting = self.spawn(name, *self.words(name), preparation, "-nonInteractive")
         if formatting.child.wait(START_SECONDS_MAX):
             raise RuntimeError(f"failed to format the NameNode:\n{formatting.log.read_text()[-3000:]}")
-        namenode = self.spawn("namenode", *self.words("namenode"))
-        self.wait_for("the NameNode", lambda: listens(self.address), namenode)
+        self.wait_for("the NameNode", lambda: listens(address), self.spawn(name, *self.words(name)))
+
+    def start_namenodes(self) -> None:
+        self.start_namenode("namenode", self.address, "-format")
+
+    def start(self) -> None:
+        self.start_namenodes()
         for name in self.datanodes:
             self.spawn(name, *self.words(name))
         self.wait_for("the DataNodes", lambda: self.live_datanodes() == len(self.datanodes), *self.processes.values(), interval=1)
+
+
+class HdfsWithStandby(Hdfs):
+    """Also has a standby NameNode and three JournalNodes. The standby follows each edit, so that it could take over at once."""
+
+    JOURNALS = ("journal1", "journal2", "journal3")
+
+    def __init__(self, root: pathlib.Path, settings: dict[str, object]) -> None:
+        addresses = (f"{HOST}:{port}" for port in range(free_ports(4 + 2 * len(self.JOURNALS)), 65536))
+        active, self.standby, journals = next(addresses), next(addresses), {name: next(addresses) for name in self.JOURNALS}
+        web = next(addresses)
+        self.common = settings | {
+            "dfs.nameservices": "bench",
+            "dfs.ha.namenodes.bench": "first,second",
+            "dfs.namenode.rpc-address.bench.first": active,
+            "dfs.namenode.rpc-address.bench.second": self.standby,
+            "dfs.namenode.http-address.bench.first": web,
+            "dfs.namenode.http-address.bench.second": next(addresses),
+            "dfs.namenode.shared.edits.dir": f"qjournal://{';'.join(journals.values())}/bench",
+            # By default it would catch up only every two minutes, mostly outside of the measured jobs.
+            "dfs.ha.tail-edits.in-progress": "true",
+            "dfs.ha.tail-edits.period": "1s",
+        }
+        super().__init__(root, self.common)
+        self.address, self.web = active, web
+        self.configure("namenode", self.common | {"dfs.ha.namenode.id": "first"})
+        self.configure("namenode2", self.common | {"dfs.ha.namenode.id": "second"})
+        for name, address in journals.items():
+            own = {"rpc-address": address, "http-address": next(addresses), "edits.dir": root / "data" / name}
+            self.configure(name, self.common | {f"dfs.journalnode.{key}": value for key, value in own.items()})
+        self.journal_addresses = list(journals.values())
+
+    def start_namenodes(self) -> None:
+        journals = [self.spawn(name, *self.words(name)) for name in self.JOURNALS]
+        self.wait_for("the JournalNodes", lambda: all(map(listens, self.journal_addresses)), *journals)
+        self.start_namenode("namenode", self.address, "-format")
+        self.start_namenode("namenode2", self.standby, "-bootstrapStandby")
+        activation = [self.words("namenode")[0], "org.apache.hadoop.hdfs.tools.DFSHAAdmin", "-transitionToActive", "first"]
+        subprocess.run(["java", *activation], capture_output=True, timeout=START_SECONDS_MAX, check=True)

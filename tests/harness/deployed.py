@@ -4,6 +4,7 @@ Machine `mN` runs `scmN`, `omN` and `dnN`, which share its metadata directory an
 """
 
 import pathlib
+import re
 from typing import Any
 
 from tests.harness import hosts
@@ -13,6 +14,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.configuration import write_site
 from tests.harness.operated import KINDS, Operated
 from tests.harness.options import Options
+from tests.harness.ports import listens
 from tests.harness.process import Process
 
 MACHINES = ("m1", "m2", "m3")
@@ -104,6 +106,17 @@ class Deployed(Operated):
             self.objects.s3_credentials = [line.split("=", 1)[1] for line in self.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
         self.objects.s3("PUT", "")
         self.objects.put_s3(10_000)
+
+    def serve_s3(self, machine: str, user: str = "alice") -> tuple[str, str, str]:
+        """Starts a further gateway on a machine. Returns its address, and the access key and the secret of a new user."""
+        secret = re.findall(r"SECRET_ACCESS_KEY='?(\w+)", self.admin.run("admin", "user", "add", user, "-e"))[0]
+        gateway, address = self.spawn(f"{GATEWAY}{machine[-1]}", *self.config(GATEWAY), "s3g"), f"{self.network.fqdn(machine)}:{S3_PORT}"
+        self.wait_for("the gateway", lambda: listens(address), gateway)
+        return address, user, secret
+
+    def machine_of_an_om_follower(self) -> str:
+        leader = self.leader("ozoneManagers")
+        return next(machine_of(name) for name in self.oms if name != leader)
 
     def require_full_host_names(self) -> None:
         names = sorted(map(registered_host, self.admin.datanodes().values()))

@@ -24,7 +24,7 @@ def signed_headers(
     address: str, method: str, path: str, access_key: str, secret: str, body: bytes, headers: Mapping[str, str] | None
 ) -> dict[str, str]:
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
-    digest = hashlib.sha256(body).hexdigest()
+    digest = (headers or {}).get("x-amz-content-sha256") or hashlib.sha256(body).hexdigest()
     headers = dict(sorted({"host": address, "x-amz-content-sha256": digest, "x-amz-date": now, **(headers or {})}.items()))
     names = ";".join(headers)
     lines = "".join(f"{name}:{value}\n" for name, value in headers.items())

@@ -27,6 +27,7 @@ class VirtualNetwork(hosts.Network):
         self._silent: set[str] = set()
         self._cuts: set[tuple[str, str]] = set()
         self._paused_since: dict[str, float] = {}
+        self._round_trip = 0.0
 
     def _id(self, name: str) -> str:
         return command("machine-of", self._holders[name].pid)
@@ -56,6 +57,11 @@ class VirtualNetwork(hosts.Network):
             for ends in ((name, other), (other, name)):
                 command("link", *map(self._id, ends), "speed", nanoseconds(latency_seconds), bytes_per_second)
 
+    def set_round_trip(self, seconds: float) -> None:
+        """Adds this to the round trip between all machines but the clients', also those that are added later."""
+        self._round_trip = seconds
+        self._update_links()
+
     def _update_links(self) -> None:
         ids = {name: self._id(name) for name in self._holders}
         for sender in ids:
@@ -63,6 +69,7 @@ class VirtualNetwork(hosts.Network):
                 is_silent = {sender, receiver} & {*self._silent, *self._paused_since} or (sender, receiver) in self._cuts
                 loss = "silent" if is_silent else "unreachable" if {sender, receiver} & self._disconnected else "none"
                 command("link", ids[sender], ids[receiver], "loss", loss)
+                command("link", ids[sender], ids[receiver], "delay", 0 if hosts.CLIENT in (sender, receiver) else nanoseconds(self._round_trip / 2))
 
     def set_cores(self, name: str, count: int) -> None:
         """What programs see from their next start on. The default is 2."""

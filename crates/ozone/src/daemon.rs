@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::Args;
 use cluster_status::unenforced::{self, UnenforcedSetting};
 use datanode::Datanode;
-use hdfs_gateway::{HdfsGateway, Host, HttpFs};
+use hdfs_gateway::{HdfsGateway, HttpFs};
 use nbd::NbdServer;
 use om::Om;
 use ozone_cli::GlobalArgs;
@@ -21,7 +21,7 @@ use s3_gateway::Gateway;
 use s3_identities::manifest::Environment;
 use scm::{Preparation, Scm, Uninitialized};
 
-use crate::embedded_hdfs::EmbeddedHdfs;
+use crate::embedded::{self, Embedded};
 use crate::entrypoint;
 
 /// Options of `ozone scm`.
@@ -154,8 +154,8 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
             http = ?om.http_address(),
             "Ozone Manager is running"
         );
-        match EmbeddedHdfs::in_om(&conf, &om).await {
-            Ok(hdfs) => Ok(Some((om, hdfs))),
+        match Embedded::in_om(&conf, &om).await {
+            Ok(gateways) => Ok(Some((om, gateways))),
             Err(error) => om.shutdown().await.and(Err(error)),
         }
     };
@@ -165,12 +165,12 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
         few_workers(),
         |conf| conf.reject_unsupported_security(Daemon::OzoneManager),
         start,
-        async |(om, mut hdfs), stop| {
+        async |(om, mut gateways), stop| {
             tokio::select! {
                 _ = stop.requested() => {}
                 () = om.removed() => {}
             }
-            hdfs.shutdown().await;
+            gateways.shutdown().await;
             om.shutdown().await
         },
     )
@@ -190,8 +190,8 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
             http = ?datanode.http_address(),
             "datanode is running"
         );
-        match EmbeddedHdfs::in_datanode(&conf, &datanode).await {
-            Ok(hdfs) => Ok(Some((datanode, hdfs))),
+        match Embedded::in_datanode(&conf, &datanode).await {
+            Ok(gateways) => Ok(Some((datanode, gateways))),
             Err(error) => datanode.shutdown().await.and(Err(error)),
         }
     };
@@ -201,9 +201,9 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
         few_workers(),
         |conf| conf.reject_unsupported_security(Daemon::Datanode),
         start,
-        async |(datanode, mut hdfs), stop| {
+        async |(datanode, mut gateways), stop| {
             stop.requested().await;
-            hdfs.shutdown().await;
+            gateways.shutdown().await;
             datanode.shutdown().await
         },
     )
@@ -215,16 +215,11 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
 /// The gateway could not be started.
 pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
-        let manifest = Environment::default().manifest()?;
+        // A mistake in the variables need not wait for the cluster.
+        Environment::default().manifest()?;
         entrypoint::wait().await?;
         entrypoint::await_own_name(&conf, "s3g").await?;
-        crate::first_guards::store(&s3_gateway::logged_in(&conf)?).await?;
-        if let Some(manifest) = manifest {
-            entrypoint::apply(&manifest, &s3_gateway::logged_in(&conf)?).await?;
-        }
-        let gateway = Gateway::start(&conf).await.context("failed to start the S3 gateway")?;
-        tracing::info!(address = %gateway.address(), "S3 gateway is running");
-        Ok(Some(gateway))
+        start_s3g(conf).await.map(Some)
     };
     run(
         global,
@@ -238,6 +233,17 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
             Ok(())
         },
     )
+}
+
+/// Starts the S3 gateway, once the guards, users and buckets of the `OZONIDE_*` variables are stored.
+pub(crate) async fn start_s3g(conf: Configuration) -> anyhow::Result<Gateway> {
+    crate::first_guards::store(&s3_gateway::logged_in(&conf)?).await?;
+    if let Some(manifest) = Environment::default().manifest()? {
+        entrypoint::apply(&manifest, &s3_gateway::logged_in(&conf)?).await?;
+    }
+    let gateway = Gateway::start(&conf).await.context("failed to start the S3 gateway")?;
+    tracing::info!(address = %gateway.address(), "S3 gateway is running");
+    Ok(gateway)
 }
 
 /// `ozone nbd`.
@@ -362,15 +368,18 @@ fn run<D>(
     let mut conf = global.configuration()?;
     Environment::default().configure(&mut conf)?;
     check(&conf)?;
-    let has_hdfs = ["om", "datanode"].contains(&name) && Host::is_embedding(&conf)?;
-    let unenforced = report_guards(&mut conf, &[name, "hdfs"][..=usize::from(has_hdfs)])?;
-    if !has_hdfs {
+    let daemons = [vec![name], embedded::names(&conf, name)?].concat();
+    let unenforced = report_guards(&mut conf, &daemons)?;
+    if daemons.len() == 1 {
         Heartbeats::declare_unenforced_settings(unenforced.iter().map(|it| it.position).collect());
     }
     report(&conf, &unenforced);
     let is_secure = conf.boolean("ozone.security.enabled", false)?;
-    let drain =
-        if ["s3g", "httpfs"].contains(&name) { Drain::read(&conf)? } else { Drain::default() };
+    let drain = if daemons.contains(&"s3g") || name == "httpfs" {
+        Drain::read(&conf)?
+    } else {
+        Drain::default()
+    };
     let runtime = runtime(workers)?;
     let ended = runtime.block_on(async {
         let mut stop = Stop::listen()?.within(SHUTDOWN_TIMEOUT.saturating_add(drain.total()));

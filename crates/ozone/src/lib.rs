@@ -27,7 +27,7 @@ pub mod daemon;
 pub mod daemonlog;
 pub mod disk;
 #[cfg(feature = "daemons")]
-mod embedded_hdfs;
+mod embedded;
 #[cfg(feature = "daemons")]
 mod entrypoint;
 #[cfg(feature = "daemons")]

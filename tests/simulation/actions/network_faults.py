@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 from tests.harness import hosts
 from tests.harness.deployed import machine_of
-from tests.simulation.catalog import action
+from tests.simulation.catalog import Feature, action
 from tests.simulation.fault import HEARTBEAT_SECONDS, Fault, duration
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Inapplicable
+from tests.simulation.plan import REAL_TIME
 from tests.simulation.site import GATEWAY_DIGIT
 
 # Until SCM has replaced the pipelines.
@@ -22,6 +23,7 @@ LOOKUPS_SECONDS = 0.5
 AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
 # ozone.scm.datanode.pipeline.limit.
 PIPELINES_PER_DATANODE = 2
+ROUND_TRIPS_SECONDS = (0.002, 0.005, 0.01)
 
 
 class Links(Fault):
@@ -144,3 +146,12 @@ class Names(Fault):
                 self.start_again([name], choice)
             time.sleep(duration(choice))
             self.site.network.write_hosts()
+
+
+class Distance(Feature):
+    """The machines are in different zones or towns, up to the largest round trip of docs/deploy/sizing.md. No time limit grows for that."""
+
+    NAME, CHANCE, EXCLUDES = "distance", 0.2, (REAL_TIME,)
+
+    def configure(self) -> None:
+        self.site.network.set_round_trip(random.Random(f"{self.run.plan.schedule} {self.NAME}").choice(ROUND_TRIPS_SECONDS))

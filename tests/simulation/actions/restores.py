@@ -315,9 +315,10 @@ class Restores(Procedure):
             disturbance.daemons = names
             yield
             self.restored = time.monotonic()
-            restarted = site.gateways if what == "rebuild" and kind(names[-1]) == "om" else []
+            gateways = [*(site.datanodes if "ozonide.s3.embedded" in site.settings else []), *site.gateways]
+            restarted = gateways if what == "rebuild" and kind(names[-1]) == "om" else []
             if site.key_file.exists() and kind(names[0]) == "scm" and what != "recovery":
-                restarted = [*site.oms, *([] if what == "rebuild" else site.datanodes), *site.gateways]
+                restarted = [*site.oms, *(gateways if what == "rebuild" else [*site.datanodes, *site.gateways])]
             self.stop(*(restarted := [name for name in restarted if name in site.processes and name not in names]))
             site.up(*restarted)
             self.until("status shows the hold", self.is_on_hold)

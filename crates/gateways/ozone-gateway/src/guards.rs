@@ -12,12 +12,16 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::Refresher;
+
 /// How long a change of the guards can go unnoticed.
 const KEPT: Duration = Duration::from_secs(1);
 /// The same for an Ozone Manager that has no guards, since Java Ozone logs every such call.
 const KEPT_UNSUPPORTED: Duration = Duration::from_secs(10);
 /// How long a former administrator keeps that role, as with a revoked access key.
 const ADMINISTRATORS_KEPT: Duration = Duration::from_secs(10);
+/// The name under which the guards are refreshed.
+const ENTRY: &str = "guards";
 const ADMINISTRATORS_KEPT_MAX: usize = 10_000;
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const STORE_UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
@@ -37,6 +41,7 @@ struct Inner {
     setting: Option<bool>,
     state: Mutex<State>,
     has_unstored: Notify,
+    refresher: Refresher,
 }
 
 fn enabling() -> Change {
@@ -61,7 +66,8 @@ impl GuardWatch {
     /// As [`Self::new`], for this value of `ozonide.s3.access.control`.
     pub fn with_setting(client: OzoneClient, setting: Option<bool>) -> Self {
         let state = State { unstored: (setting == Some(true)).then(enabling), ..State::default() };
-        Self(Arc::new(Inner { client, setting, state: state.into(), has_unstored: Notify::new() }))
+        let (has_unstored, refresher) = (Notify::new(), Refresher::new(KEPT));
+        Self(Arc::new(Inner { client, setting, state: state.into(), has_unstored, refresher }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -89,9 +95,12 @@ impl GuardWatch {
     /// No Ozone Manager has responded. The caller must then serve nothing.
     pub async fn current(&self) -> Result<Mode, ClientError> {
         if let Some(mode) = self.fresh() {
+            self.0.refresher.note_use(ENTRY);
             return Ok(mode);
         }
-        Box::pin(self.refresh()).await?;
+        let watch = self.clone();
+        let look_up = move || watch.clone().refresh_unless_unsupported();
+        Box::pin(self.0.refresher.load(ENTRY, look_up)).await?;
         Ok(self.known())
     }
 
@@ -109,6 +118,16 @@ impl GuardWatch {
             });
         }
         Some(mode)
+    }
+
+    /// An Ozone Manager without guards is asked only when its answer has expired.
+    async fn refresh_unless_unsupported(self) -> Result<(), ClientError> {
+        let known = self
+            .state()
+            .known
+            .as_ref()
+            .map(|(_, asked, kept)| kept.saturating_sub(asked.elapsed()));
+        if known.is_some_and(|left| left > KEPT) { Ok(()) } else { self.refresh().await }
     }
 
     async fn refresh(&self) -> Result<(), ClientError> {

@@ -12,6 +12,7 @@ mod budget;
 mod download;
 mod guards;
 mod heartbeats;
+mod refresher;
 mod sizing;
 mod upload;
 
@@ -20,5 +21,6 @@ pub use download::Download;
 pub use guards::{GuardKeeper, GuardWatch};
 pub use heartbeats::Heartbeats;
 pub use om_proto::gateways::Kind;
+pub use refresher::Refresher;
 pub use sizing::{BudgetSetting, process_budget_bytes};
 pub use upload::{CHECK_INTERVAL, Sink, Upload};

@@ -58,6 +58,7 @@ pub use container_store::disk::release_memory_with;
 use heartbeat::endpoint::Endpoint;
 use heartbeat::{Commands, Outbox};
 use identity::Identity;
+pub use local::Local;
 use node::Node;
 use security::Security;
 use settings::DatanodeSettings;

@@ -7,11 +7,22 @@ use hdds_client::Transport;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
 };
+use parking_lot::Mutex;
 
 use crate::Datanode;
 use crate::node::Node;
 
-struct Local(Weak<Node>);
+/// The transport to a datanode in this process.
+#[derive(Default)]
+pub struct Local(Mutex<Weak<Node>>);
+
+impl Local {
+    /// Makes it reach `datanode`, also in place of one that has stopped. Returns its UUID.
+    pub fn connect(&self, datanode: &Datanode) -> String {
+        *self.0.lock() = Arc::downgrade(&datanode.node);
+        datanode.node.identity.lock().id.to_string()
+    }
+}
 
 impl Transport for Local {
     fn exchange(
@@ -19,7 +30,7 @@ impl Transport for Local {
         _: &hdds_client::Node,
         request: Request,
     ) -> BoxFuture<'static, Result<Response, String>> {
-        let node = self.0.upgrade().filter(|node| !node.stop.is_cancelled());
+        let node = self.0.lock().upgrade().filter(|node| !node.stop.is_cancelled());
         let dispatcher = node.and_then(|node| Some(node.services()?.dispatcher.clone()));
         Box::pin(async move {
             Ok(dispatcher.ok_or("the datanode is starting or stopping")?.serve(request).await)
@@ -30,6 +41,7 @@ impl Transport for Local {
 impl Datanode {
     /// The datanode's UUID, and the transport for a client in this process.
     pub fn local(&self) -> (String, Arc<dyn Transport>) {
-        (self.node.identity.lock().id.to_string(), Arc::new(Local(Arc::downgrade(&self.node))))
+        let local = Arc::new(Local::default());
+        (local.connect(self), local)
     }
 }

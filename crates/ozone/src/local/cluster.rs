@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -33,6 +34,8 @@ pub struct LocalCluster {
     scms: Vec<Member<Scm>>,
     oms: Vec<Member<Om>>,
     datanodes: Vec<Member<Datanode>>,
+    /// The S3 gateway reads its replicas without a socket.
+    first_datanode: Arc<datanode::Local>,
     s3: Gateway,
     s3_conf: Configuration,
     nbd: Option<NbdServer>,
@@ -90,11 +93,14 @@ impl LocalCluster {
         for conf in &sites.oms {
             om::init(conf).await.context("failed to initialize the Ozone Manager")?;
         }
-        let mut datanodes = Vec::new();
+        let (mut datanodes, first_datanode) = (Vec::new(), Arc::new(datanode::Local::default()));
         for (n, conf) in sites.datanodes.into_iter().enumerate() {
             let name = format!("dn{}", n + 1);
             let datanode = Datanode::start(&conf).await;
             let datanode = datanode.with_context(|| format!("failed to start {name}"))?;
+            if n == 0 {
+                s3.read_locally(first_datanode.connect(&datanode), first_datanode.clone());
+            }
             let addresses = (datanode.rpc_address(), datanode.http_address());
             datanodes.push(Member { name, conf, addresses, running: Mutex::new(Some(datanode)) });
         }
@@ -118,6 +124,7 @@ impl LocalCluster {
             scms,
             oms,
             datanodes,
+            first_datanode,
             s3,
             s3_conf: s3_gateway::logged_in(&sites.gateway)?,
             nbd,
@@ -196,7 +203,12 @@ impl LocalCluster {
         } else if let Some(member) = self.datanodes.iter().find(|member| member.name == name) {
             let mut running = member.running.lock().await;
             match (running.take(), on) {
-                (None, true) => *running = Some(start_serving(&member.conf).await?),
+                (None, true) => {
+                    let datanode = running.insert(start_serving(&member.conf).await?);
+                    if std::ptr::eq(member, &self.datanodes[0]) {
+                        self.first_datanode.connect(datanode);
+                    }
+                }
                 (Some(datanode), false) => datanode.shutdown().await?,
                 (same, _) => *running = same,
             }

@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use hdds_client::security::{SecuritySettings, Service as Daemon};
+use hdds_client::{Datanodes, Transport};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
@@ -80,6 +81,7 @@ pub struct Gateway {
     webhooks: Arc<Webhooks>,
     heartbeats: Heartbeats,
     guards: GuardKeeper,
+    datanodes: Datanodes,
     is_secure: bool,
 }
 
@@ -118,6 +120,7 @@ impl Gateway {
         let pages = pages::start(conf, &host_name(), &service).await;
         let pages = pages.context("failed to start the admin HTTP server of the S3 gateway")?;
         let (webhooks, om) = (Arc::clone(&service.webhooks), service.own_client().om().clone());
+        let datanodes = service.own_client().datanodes().clone();
         let http_server = Arc::new(Server::new(service, audit)?);
         if !address.ip().is_loopback() && !is_secure && guards.setting() != Some(true) {
             tokio::spawn(warn_if_open(guards.clone(), address.port()));
@@ -134,8 +137,14 @@ impl Gateway {
             webhooks,
             heartbeats,
             guards: guards.keep_stored(),
+            datanodes,
             is_secure,
         })
+    }
+
+    /// Makes it prefer the replicas of the datanode `uuid`, which runs in this process, and read them over `transport`.
+    pub fn read_locally(&self, uuid: String, transport: Arc<dyn Transport>) {
+        self.datanodes.set_local(uuid, transport);
     }
 
     /// The address of the S3 port: the HTTP one, or the HTTPS one if only that is open.

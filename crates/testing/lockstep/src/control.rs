@@ -116,6 +116,7 @@ fn change_link(world: &mut World, ends: (MachineId, MachineId), words: &[&str]) 
         ["loss", "none"] => link.loss = None,
         ["loss", "silent"] => link.loss = Some(Loss::Silent),
         ["loss", "unreachable"] => link.loss = Some(Loss::Unreachable),
+        ["delay", delay] => link.delay = delay.parse()?,
         ["speed", latency, rate] => {
             link.latency = latency.parse()?;
             link.bytes_per_second = rate.parse::<std::num::NonZeroU64>()?.get();

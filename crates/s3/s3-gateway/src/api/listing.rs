@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::OptionFuture;
 use ozone_client::OzoneClient;
 use ozone_client::key::listing::{ListedKey, Listing, Query};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -105,8 +106,17 @@ impl Service {
         bucket: &str,
         query: Query<'_>,
     ) -> S3Result<Listing<ListedKey>> {
-        let bucket = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
-        let page = client.object_listing(&bucket, query).await.map_err(errors::of)?;
+        // The lookup checks the caller's right and tells the layout. That hardly ever changes, so the listing need not wait for it.
+        let seen = self.buckets.last_seen(bucket);
+        let early =
+            OptionFuture::from(seen.as_ref().map(|seen| client.object_listing(seen, query)));
+        let (bucket, early) = tokio::join!(self.buckets.load(client, bucket), early);
+        let bucket = bucket.map_err(errors::of)?;
+        let page = match early.filter(|_| seen.is_some_and(|seen| seen.layout == bucket.layout)) {
+            Some(page) => page,
+            None => client.object_listing(&bucket, query).await,
+        };
+        let page = page.map_err(errors::of)?;
         self.metrics.listed_keys.add((page.items.len() + page.common_prefixes.len()) as u64);
         Ok(page)
     }

@@ -4,7 +4,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ozone_client::Bucket;
+use ozone_client::{Bucket, ClientError, OzoneClient};
+use ozone_gateway::Refresher;
 use quick_cache::sync::Cache;
 
 /// How long a bucket is cached, and so how long a change made through another gateway can go
@@ -30,7 +31,12 @@ impl<T> Recent<T> {
         (since.elapsed() < self.kept).then_some(value)
     }
 
-    /// Caches a value under `name`. A full cache is cleared first.
+    /// Returns the cached value for `name`, however old it is.
+    fn last(&self, name: &str) -> Option<Arc<T>> {
+        self.known.get(name).map(|(_, value)| value)
+    }
+
+    /// Caches a value under `name`. A full cache evicts a rarely used one.
     pub fn keep(&self, name: String, value: T) -> Arc<T> {
         let value = Arc::new(value);
         self.known.insert(name, (Instant::now(), Arc::clone(&value)));
@@ -45,6 +51,7 @@ pub struct KnownBuckets {
     of_all_volumes: Arc<Recent<Bucket>>,
     /// Counts the changes of buckets that this gateway has made.
     changes: Arc<Mutex<u64>>,
+    refresher: Refresher,
 }
 
 impl KnownBuckets {
@@ -54,6 +61,7 @@ impl KnownBuckets {
             volume: volume.into(),
             of_all_volumes: Arc::new(Recent::new(KEPT)),
             changes: Arc::default(),
+            refresher: Refresher::new(KEPT),
         }
     }
 
@@ -63,16 +71,37 @@ impl KnownBuckets {
 
     /// Returns the cached bucket `name`, unless its entry has expired.
     pub fn get(&self, name: &str) -> Option<Arc<Bucket>> {
-        self.of_all_volumes.get(&self.path(name))
+        let path = self.path(name);
+        self.refresher.note_use(&path);
+        self.of_all_volumes.get(&path)
     }
 
-    /// Awaits a lookup, and caches its result unless a bucket was changed meanwhile.
-    pub async fn load<E>(
+    /// Returns the bucket as it was last seen, which may be long ago.
+    pub fn last_seen(&self, name: &str) -> Option<Arc<Bucket>> {
+        self.of_all_volumes.last(&self.path(name))
+    }
+
+    /// As [`Self::load`], with the gateway's own client. On a long link, the entry is then kept fresh while it is in use.
+    pub async fn load_and_refresh(
         &self,
-        lookup: impl Future<Output = Result<Bucket, E>>,
-    ) -> Result<Arc<Bucket>, E> {
+        own: &OzoneClient,
+        name: &str,
+    ) -> Result<Arc<Bucket>, ClientError> {
+        let shared = Arc::new((self.clone(), own.clone(), name.to_owned()));
+        let look_up = move || {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (buckets, own, name) = &*shared;
+                buckets.load(own, name).await
+            }
+        };
+        self.refresher.load(&self.path(name), look_up).await
+    }
+
+    /// Looks up a bucket, and caches it unless a bucket was changed meanwhile.
+    pub async fn load(&self, client: &OzoneClient, name: &str) -> Result<Arc<Bucket>, ClientError> {
         let before = *self.changes();
-        let bucket = lookup.await?;
+        let bucket = client.bucket(&self.volume, name).await?;
         let changes = self.changes();
         Ok(if *changes == before {
             self.of_all_volumes.keep(self.path(&bucket.name), bucket)

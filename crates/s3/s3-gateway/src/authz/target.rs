@@ -183,9 +183,7 @@ impl Service {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
         }
-        Box::pin(self.buckets.load(self.own_client().bucket(self.volume(), name)))
-            .await
-            .map_err(errors::of)
+        Box::pin(self.buckets.load_and_refresh(self.own_client(), name)).await.map_err(errors::of)
     }
 
     /// Returns a bucket like [`Self::bucket_for_all`], but retries as the request's caller if
@@ -202,9 +200,7 @@ impl Service {
         match (self.bucket_for_all(name).await, caller) {
             (Err(error), Some(caller)) if *error.code() == S3ErrorCode::AccessDenied => {
                 let client = self.client_of(caller);
-                Box::pin(self.buckets.load(client.bucket(self.volume(), name)))
-                    .await
-                    .map_err(errors::of)
+                Box::pin(self.buckets.load(&client, name)).await.map_err(errors::of)
             }
             (found, _) => found,
         }

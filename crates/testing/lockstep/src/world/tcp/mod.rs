@@ -72,7 +72,8 @@ struct Socket {
     /// It is reported once.
     error: Option<Errno>,
     unaccepted: VecDeque<SocketId>,
-    unsent: VecDeque<Vec<u8>>,
+    /// Each with the earliest time of its arrival.
+    unsent: VecDeque<(Nanos, Vec<u8>)>,
     unsent_bytes: usize,
     unread: VecDeque<u8>,
     is_write_shut: bool,
@@ -242,7 +243,8 @@ impl Network {
         }
         socket.unsent_bytes += length;
         self.digest.add_bytes(&segment);
-        self.socket(id).unsent.push_back(segment);
+        let arrival = self.arrival(id);
+        self.socket(id).unsent.push_back((arrival, segment));
         self.start_transmission(id);
         Ok(length)
     }

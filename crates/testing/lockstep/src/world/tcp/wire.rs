@@ -33,14 +33,17 @@ pub enum Loss {
 #[derive(Clone, Copy)]
 pub struct Link {
     pub loss: Option<Loss>,
+    /// Of each transmission, with jitter. Bytes that are sent meanwhile go along.
     pub latency: Nanos,
+    /// What every byte takes in addition, so that round trips can be counted.
+    pub delay: Nanos,
     /// Of each connection.
     pub bytes_per_second: u64,
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Self { loss: None, latency: 200 * MICROSECOND, bytes_per_second: 1_000_000_000 }
+        Self { loss: None, latency: 200 * MICROSECOND, delay: 0, bytes_per_second: 1_000_000_000 }
     }
 }
 
@@ -89,10 +92,22 @@ impl Network {
     pub(super) fn start_transmission(&mut self, id: SocketId) {
         if self.socket(id).timers[Timer::Transmission as usize].is_none() {
             let link = self.route(id).link;
-            let bytes = self.socket(id).unsent_bytes.min(link.bytes_per_transmission()) as u64;
-            let delay = self.random.around(link.latency) + bytes * SECOND / link.bytes_per_second;
-            self.arm(id, Timer::Transmission, self.now + delay);
+            let socket = &self.sockets[&id];
+            let bytes = socket.unsent_bytes.min(link.bytes_per_transmission()) as u64;
+            let delayed = match socket.unsent.front() {
+                Some((arrival, _)) => self.now.max(*arrival),
+                None if socket.state == State::Connecting => self.now + 2 * link.delay,
+                None => self.now + link.delay,
+            };
+            let duration =
+                self.random.around(link.latency) + bytes * SECOND / link.bytes_per_second;
+            self.arm(id, Timer::Transmission, delayed + duration);
         }
+    }
+
+    /// When bytes that are sent now can arrive.
+    pub(super) fn arrival(&self, id: SocketId) -> Nanos {
+        self.now + self.route(id).link.delay
     }
 
     /// Tells a waiting peer that the receive buffer has free space again.
@@ -245,12 +260,13 @@ impl Network {
     /// Returns the number of bytes that have arrived.
     fn deliver(&mut self, id: SocketId, peer: SocketId, link: &Link, may_end: bool) -> usize {
         let room = link.bytes_per_transmission().min(BUFFER_BYTES - self.socket(peer).unread.len());
-        let mut delivered = 0;
+        let (mut delivered, now) = (0, self.now);
         while delivered < room
-            && let Some(mut segment) = self.socket(id).unsent.pop_front()
+            && let Some((arrival, mut segment)) =
+                self.socket(id).unsent.pop_front_if(|(arrival, _)| *arrival <= now)
         {
             if segment.len() > room - delivered {
-                self.socket(id).unsent.push_front(segment.split_off(room - delivered));
+                self.socket(id).unsent.push_front((arrival, segment.split_off(room - delivered)));
             }
             delivered += segment.len();
             self.socket(peer).unread.extend(&segment);
