@@ -5,6 +5,7 @@
 //! | A job of our clients | A `JobStep` in each request | `check_job` rejects its writes. |
 //! | The restore of a snapshot | Its session, a log index | `check_restore` rejects its batches. |
 //! | An hsynced file of any client | Log indexes in its open key | It goes on, since each commit lists all its blocks. |
+//! | An HDFS stream before its first block | The log index in its lease | `check_first_block` rejects it. |
 //!
 //! An epoch's number is the log index at which it began, so every log index names its epoch. That serves the clients that send
 //! none, as those of Java Ozone. Background services need no epoch, because a restore stops their process.
@@ -15,6 +16,7 @@ use om_proto::{KeyInfo, Status};
 use ozone_db::DbError;
 
 use crate::error::Failure;
+use crate::namespace::inodes::InodePath;
 use crate::namespace::{At, Namespace};
 pub use crate::rows::epoch::{put, read};
 use crate::rows::{self, attributes, tables};
@@ -57,6 +59,20 @@ pub(crate) fn check_restore(
         restore.snapshot
     );
     Err(Failure::new(Status::InvalidSnapshotError, message))
+}
+
+/// Rejects the first block of an HDFS stream whose lease is of an earlier epoch. That request names only its client, which may have
+/// taken a later lease that is lost, and would continue the file without the bytes in between.
+pub(crate) fn check_first_block(
+    ns: &Namespace<'_>,
+    holder: &Holder<'_>,
+    path: &InodePath,
+) -> Result<(), Failure> {
+    if !has_ended(ns, holder.epoch)? {
+        return Ok(());
+    }
+    let message = format!("No lease on {path}: {RESTORED} since the file was opened");
+    Err(Failure::new(Status::KeyAlreadyClosed, message))
 }
 
 /// Whether the writer of an open key may have got further blocks in an earlier epoch.

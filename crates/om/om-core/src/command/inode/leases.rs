@@ -14,8 +14,8 @@ use crate::namespace::Namespace;
 use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::{attributes, key, tables};
-use crate::rules::lease;
 use crate::rules::quota::directories::quota_of;
+use crate::rules::{epoch, lease};
 
 const CLIENT_NAME_BYTES_MAX: usize = 512;
 
@@ -126,6 +126,12 @@ impl Call<'_> {
                 format!("No lease on {path}: it is not open for writing by {:.512}", resume.client),
             );
         };
+        // Only the leader checks this, so that older members apply the same.
+        if let Some(holder) =
+            Holder::of(file).filter(|_| resume.is_first_block && self.leader.is_some())
+        {
+            epoch::check_first_block(self.ns, &holder, &path)?;
+        }
         if is_bound(&open) {
             return rejected(
                 Status::KeyAlreadyClosed,

@@ -198,6 +198,22 @@ fn after_an_om_restore_renewals_keep_only_the_files_that_are_still_written() {
 }
 
 #[test]
+fn after_an_om_restore_no_stream_begins_under_an_earlier_lease() {
+    let mut om = Om::with_hsync(TREE);
+    om.ok(create_leased("log"));
+    let id = om.entry("log").id;
+    let resume = |is_first_block| {
+        let resume = Resume { client: "client".into(), id, is_first_block, ..Default::default() };
+        change("log", Action::Resume(resume))
+    };
+    om.ok(resume(true));
+    let epoch = format!("{} 1 om", om.index);
+    om.edit(|ns| ns.put_bytes(tables::META_SLOT, tables::EPOCH_KEY, Some(epoch.into())));
+    assert_eq!(om.rejected(resume(true)).0, Status::KeyAlreadyClosed);
+    om.ok(resume(false));
+}
+
+#[test]
 fn entries_of_lower_levels_know_nothing_of_inodes() {
     for level in [FeatureLevel::BASE, FeatureLevel::OBJECT_MODEL, FeatureLevel::SNAPSHOTS] {
         let mut om = Om::with_hsync(TREE);
