@@ -6,8 +6,8 @@
 //! ```
 //! A key file has one line per key: a user name, or `*` for the cluster key, then `<id>:<Base64>`.
 //! The newest cluster key comes first; older ones are accepted as long as they are listed. A
-//! process authenticates with the key that was first when it started, and also accepts keys added
-//! to its file since.
+//! process authenticates with the key that was first when it started, until that is removed from its
+//! file. It also accepts keys added to its file since.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,8 +49,8 @@ pub struct Keys {
     names: BTreeMap<String, Key>,
     /// The path of the key file, if the keys were read from one.
     path: Option<PathBuf>,
-    /// When the file was last reloaded, and the cluster keys it contained then.
-    reread: Arc<Mutex<Option<(Instant, Vec<Key>)>>>,
+    /// When the file was last reloaded, and the keys it contained then.
+    reread: Arc<Mutex<Option<(Instant, Arc<Keys>)>>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -240,8 +240,7 @@ impl Keys {
         purpose: Purpose<'_>,
     ) -> Result<(Vec<u8>, Vec<u8>), AuthError> {
         let name = first(principal);
-        let own = self.names.get(name).cloned();
-        let key = own.or_else(|| self.cluster.first().map(|key| key.of(name)));
+        let key = self.login_key(name, Instant::now());
         let key = key.ok_or_else(|| AuthError::new(format!("{KEY_FILE} has no key for {name}")))?;
         let (id, time) = (&key.id, now());
         let identifier = match purpose {
@@ -253,6 +252,28 @@ impl Keys {
         Ok((identifier.into_bytes(), password))
     }
 
+    /// The keys with which `name` can authenticate, the preferred one first.
+    fn keys_of(&self, name: &str) -> impl Iterator<Item = Key> {
+        let derived = self.cluster.iter().map(move |key| key.of(name));
+        self.names.get(name).cloned().into_iter().chain(derived)
+    }
+
+    /// A new key may not have reached all servers while the file still has the former one.
+    fn login_key(&self, name: &str, now: Instant) -> Option<Key> {
+        let former = self.keys_of(name).next()?;
+        let current = self.reloaded(now).filter(|it| it.keys_of(name).all(|key| key != former));
+        current.and_then(|it| it.keys_of(name).next()).or(Some(former))
+    }
+
+    /// What the file has now; nothing if it cannot be read.
+    fn reloaded(&self, now: Instant) -> Option<Arc<Self>> {
+        let (path, mut reread) = (self.path.as_ref()?, self.reread.lock());
+        if reread.as_ref().is_none_or(|(at, _)| now >= *at + REREAD_INTERVAL) {
+            *reread = Some((now, Arc::new(Self::read(path).unwrap_or_default())));
+        }
+        reread.as_ref().map(|(_, keys)| Arc::clone(keys))
+    }
+
     fn derived_key(&self, claim: &Claim<'_>) -> Option<Key> {
         Some(self.cluster_key(claim.key_id, Instant::now())?.of(first(claim.principal)))
     }
@@ -261,14 +282,7 @@ impl Keys {
     /// have been added since startup.
     fn cluster_key(&self, id: &str, now: Instant) -> Option<Key> {
         let find = |keys: &[Key]| keys.iter().find(|key| key.id == id).cloned();
-        find(&self.cluster).or_else(|| {
-            let (path, mut reread) = (self.path.as_ref()?, self.reread.lock());
-            if reread.as_ref().is_none_or(|(at, _)| now >= *at + REREAD_INTERVAL) {
-                let keys = Self::read(path).map(|keys| keys.cluster).unwrap_or_default();
-                *reread = Some((now, keys));
-            }
-            find(&reread.as_ref()?.1)
-        })
+        find(&self.cluster).or_else(|| find(&self.reloaded(now)?.cluster))
     }
 
     /// Returns the principal that an identifier names, and the password that the client must know.
@@ -431,6 +445,21 @@ mod tests {
         assert!(running.password(&identifier).is_some());
         let (own, _) = running.prove("om/h@KEYS").unwrap();
         assert!(Keys::parse(&old).unwrap().password(&own).is_some());
+    }
+
+    #[test]
+    fn a_running_client_takes_the_key_that_replaces_its_own() {
+        let [old, new] = [(); 2].map(|()| Keys::parse(&Keys::new_cluster()).unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, old.give("alice").unwrap()).unwrap();
+        let (running, mut now) = (Keys::read(file.path()).unwrap(), Instant::now());
+        for (text, expected) in
+            [("half written".to_owned(), &old), (new.give("alice").unwrap(), &new)]
+        {
+            std::fs::write(&file, text).unwrap();
+            now += REREAD_INTERVAL;
+            assert!(running.login_key("alice", now) == expected.keys_of("alice").next());
+        }
     }
 
     #[test]
