@@ -1,16 +1,25 @@
 //! The gateways inside an Ozone Manager and a datanode (`ozonide.hdfs.embedded`, `ozonide.s3.embedded`).
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use anyhow::Context;
 use datanode::Datanode;
 use futures_util::future::{OptionFuture, join};
+use hdds_client::Transport;
 use hdds_types::OperationalState;
 use hdfs_gateway::{HdfsGateway, Host, InDatanode, Registration};
 use om::Om;
 use ozone_config::{ConfigError, Configuration};
-use s3_gateway::Gateway;
+use ozone_daemon::stop::Drain;
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 const S3: &str = "ozonide.s3.embedded";
+/// It leaves the datanode half of the time that the process has to stop.
+const S3_DRAIN_TIMEOUT: &str = "4s";
+const S3_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The subcommands whose gateways run inside the daemon with the subcommand `name`.
 pub fn names(conf: &Configuration, name: &str) -> Result<Vec<&'static str>, ConfigError> {
@@ -23,7 +32,8 @@ pub fn names(conf: &Configuration, name: &str) -> Result<Vec<&'static str>, Conf
 #[derive(Default)]
 pub struct Embedded {
     hdfs: Option<HdfsGateway>,
-    s3: Option<Gateway>,
+    /// The task of the S3 gateway, and what stops it.
+    s3: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
     own_runtime: Option<Runtime>,
 }
 
@@ -66,9 +76,11 @@ impl Embedded {
         }
         if names.contains(&"s3g") {
             conf.reject_unsupported_gateway_security()?;
-            let gateway = this.runtime().spawn(crate::daemon::start_s3g(conf.clone())).await??;
-            let (uuid, transport) = datanode.local();
-            this.s3.insert(gateway).read_locally(uuid, transport);
+            let (mut conf, (stop, stopped)) = (conf.clone(), oneshot::channel());
+            if Drain::read(&conf)?.timeout.is_none() {
+                conf.set("ozonide.gateway.drain.timeout", S3_DRAIN_TIMEOUT);
+            }
+            this.s3 = Some((this.runtime().spawn(serve_s3(conf, datanode.local(), stopped)), stop));
         }
         Ok(this)
     }
@@ -91,9 +103,36 @@ impl Embedded {
     /// Call this before the daemon stops. Its threads end when this is dropped.
     pub async fn shutdown(&mut self) {
         let hdfs = OptionFuture::from(self.hdfs.take().map(HdfsGateway::shutdown));
-        let s3 = OptionFuture::from(self.s3.take().map(Gateway::shutdown));
+        // Dropping the sender stops the task.
+        let s3 = OptionFuture::from(self.s3.take().map(|(task, _)| task));
         let _ = self.runtime().spawn(join(hdfs, s3)).await;
     }
+}
+
+/// The gateway may have to wait for the Ozone Managers. The datanode serves meanwhile, and also if the gateway fails to start.
+async fn serve_s3(
+    conf: Configuration,
+    (uuid, transport): (String, Arc<dyn Transport>),
+    mut stopped: oneshot::Receiver<()>,
+) {
+    let starting = async {
+        loop {
+            match crate::daemon::start_s3g(conf.clone()).await {
+                Ok(gateway) => return gateway,
+                Err(error) => {
+                    tracing::error!("{error:#}; the datanode runs without S3, and will retry")
+                }
+            }
+            tokio::time::sleep(S3_RETRY_INTERVAL).await;
+        }
+    };
+    let gateway = tokio::select! {
+        gateway = starting => gateway,
+        _ = &mut stopped => return,
+    };
+    gateway.read_locally(uuid, transport);
+    let _ = stopped.await;
+    gateway.shutdown().await;
 }
 
 impl Drop for Embedded {

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use super::MAGIC;
 
-/// With TLS, these include the client's random number.
-const OPENING_BYTES: usize = 64;
+/// These include the client's random number of TLS, or else its first request with its block token.
+const OPENING_BYTES: usize = 1024;
 pub(super) const HELLO_BYTES: usize = MAGIC.len() + 16 + 2 + 1 + OPENING_BYTES;
 
 /// The first bytes that the client has sent on a connection. Another process of its machine knows the address, but cannot guess these.

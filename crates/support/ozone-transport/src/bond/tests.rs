@@ -10,7 +10,7 @@ use super::*;
 use crate::dial::Tcp;
 use crate::{connections, protect};
 
-const GREETING: [u8; 100] = [b'P'; 100];
+const GREETING: [u8; 2000] = [b'P'; 2000];
 
 fn pattern(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at % 251) as u8 ^ (at >> 16) as u8).collect()
@@ -92,7 +92,7 @@ async fn a_stream_goes_on_alone_if_its_server_knows_no_bonds() {
 async fn subflows_that_do_not_know_the_opening_are_closed() {
     let (mut dialed, client, server) = greeted().await;
     let mut opening = Opening::default();
-    opening.record(&[b'Q'; 100]);
+    opening.record(&[b'Q'; 2000]);
     for index in 0..SUBFLOWS as u8 {
         let mut subflow = TcpStream::connect(server).await.unwrap();
         subflow
