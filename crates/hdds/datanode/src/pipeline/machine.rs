@@ -26,7 +26,7 @@ use multiraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
 use super::lanes::{self, Entry};
@@ -50,6 +50,8 @@ pub struct ContainerStateMachine {
     /// Containers to which an entry could not be applied. The next start retries the entry, unless
     /// they have gone past it.
     behind: Mutex<FxHashMap<i64, StoreError>>,
+    /// The UNHEALTHY replicas whose CloseContainer has been applied since the start. All replicas reject the entries behind that.
+    closed_unhealthy: Mutex<FxHashSet<ContainerId>>,
     first_chunks: Arc<FirstChunks>,
     rejected: Mutex<RejectedChunks>,
     /// Locked while a batch is applied: a snapshot must not pass a first chunk that is on its way into a pack.
@@ -87,6 +89,7 @@ impl ContainerStateMachine {
             applied: Mutex::new(durable),
             sound: AtomicBool::new(true),
             behind: Mutex::default(),
+            closed_unhealthy: Mutex::default(),
         }
     }
 
@@ -197,9 +200,13 @@ impl ContainerStateMachine {
                 && container.doubt().is_none()
                 && self.dispatcher.is_own(&container)
                 && match request.cmd_type() {
-                    Type::CloseContainer => true,
+                    Type::CloseContainer => {
+                        self.closed_unhealthy.lock().insert(container.id());
+                        true
+                    }
                     Type::DeleteContainer => false,
                     _ if index <= container.bcsid() => true,
+                    _ if self.closed_unhealthy.lock().contains(&container.id()) => true,
                     // A writer that gave up leaves chunks behind the last commit. A data checksum shows that the replica had closed.
                     _ => !commits_block(request) && container.data_checksum().is_some(),
                 }
