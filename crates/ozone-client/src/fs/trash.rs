@@ -96,9 +96,24 @@ impl<'a> Trash<'a> {
     }
 
     async fn move_into(&self, from: &str, wanted: &str) -> Result<String, FsError> {
-        let Self { fs, uri } = self;
-        let failure = format!("Failed to move to trash: {uri}{from}");
-        let failed = |error| FsError::Io(format!("{failure}: {error}"));
+        let failure = format!("Failed to move to trash: {}{from}", self.uri);
+        // A checkpoint can take the new directory away before the rename. Checkpoints are at least a minute apart.
+        for _ in 0..2 {
+            if let Some(target) = self.try_to_move(from, wanted, &failure).await? {
+                return Ok(target);
+            }
+        }
+        Err(FsError::Io(failure))
+    }
+
+    /// Returns the new path, or `None` if the rename was rejected.
+    async fn try_to_move(
+        &self,
+        from: &str,
+        wanted: &str,
+        failure: &str,
+    ) -> Result<Option<String>, FsError> {
+        let (fs, failed) = (self.fs, |error| FsError::Io(format!("{failure}: {error}")));
         let (base, name) = wanted.rsplit_once('/').unwrap_or_default();
         let mut base = base.to_owned();
         for _ in 0..ATTEMPTS_MAX {
@@ -112,10 +127,7 @@ impl<'a> Trash<'a> {
         while fs.exists(&target).await? {
             target = format!("{base}/{name}{}", Utc::now().timestamp_millis());
         }
-        match fs.rename(from, &target).await.map_err(failed)? {
-            true => Ok(target),
-            false => Err(FsError::Io(failure)),
-        }
+        Ok(fs.rename(from, &target).await.map_err(failed)?.then_some(target))
     }
 
     /// Returns an alternative to the trash directory `base` when a trashed file blocks it, by
