@@ -17,7 +17,7 @@ GROUPS_SHOWN_MAX = 20
 
 # Patterns for `Cluster.expect_errors`, by the fault that explains them.
 DISK_FULL = ("No space left on device", "Out of space: a container needs", "is out of space for container")
-VOLUME_FAILED = ("volume failed", "containers on a failed volume", "has been lost and cannot be recreated")
+VOLUME_FAILED = ("volume (has )?failed", "containers on a failed volume", "has been lost and cannot be recreated")
 CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
 
 

@@ -95,7 +95,7 @@ class ObjectStore(S3):
         headers = sigv4.signed_headers(self.address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
         connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
         self.run.log(f"{what} for {seconds} s")
-        with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX), contextlib.closing(connection):
+        with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX, self.blocks_of(body)), contextlib.closing(connection):
             try:
                 connection.request(method, path, headers=headers)
                 yield connection

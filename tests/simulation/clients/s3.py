@@ -1,6 +1,7 @@
 """S3 requests, without the retries with which an SDK would hide a failure."""
 
 import http.client
+import math
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -29,6 +30,10 @@ class S3:
     def sign(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Mapping[str, str]:
         return sigv4.signed_headers(self.address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
 
+    def blocks_of(self, body: bytes) -> int:
+        """Each is a write of its own. Only the feature `small-blocks` makes them shorter than a body, with 1 MB."""
+        return max(math.ceil(len(body) / (1 << 20)), 1) if "small-blocks" in self.run.features else 1
+
     def call(
         self,
         method: str,
@@ -42,7 +47,7 @@ class S3:
         address, what = self.address, f"{method} {path}"
         signed = self.sign(method, path, body, headers or {})
         connection = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
-        with self.run.request(what, seconds) as began:
+        with self.run.request(what, seconds, self.blocks_of(body)) as began:
             try:
                 connection.request(method, path, body, signed)
                 response = connection.getresponse()
