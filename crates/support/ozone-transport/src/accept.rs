@@ -1,6 +1,7 @@
 //! Accepts TCP connections, survives accept errors and performs TLS handshakes.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -115,7 +116,8 @@ pub fn protect<S>(
     tls: Option<Arc<ServerConfig>>,
 ) -> impl Stream<Item = io::Result<Connection<Accepted<S>>>> + Send
 where
-    S: AsyncRead + AsyncWrite + Connected<ConnectInfo = TcpConnectInfo> + Unpin + Send + 'static,
+    S: AsyncRead + AsyncWrite + AsFd + Unpin + Send + 'static,
+    S: Connected<ConnectInfo = TcpConnectInfo>,
 {
     let port = Port::new();
     let incoming = incoming.map(move |accepted| accepted.map(|stream| port.accept(stream)));

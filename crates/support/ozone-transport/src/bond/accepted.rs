@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -12,7 +13,7 @@ use tokio::sync::mpsc;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::hello::{HELLO_BYTES, Hello, Opening};
-use super::{Bond, MAGIC, SUBFLOWS};
+use super::{Bond, MAGIC, SUBFLOWS, window};
 
 /// The server's and the client's address.
 type Ends = (SocketAddr, SocketAddr);
@@ -75,7 +76,7 @@ pub struct Accepted<S> {
     joined: BTreeMap<u8, S>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Accepted<S> {
+impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> Accepted<S> {
     /// Reads until the bytes are a hello, or cannot become one.
     fn poll_identify(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.is_identified
@@ -109,7 +110,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Accepted<S> {
             && let Poll::Ready(Some(joining)) = self.joining.poll_recv(cx)
         {
             let (hello, stream) = *joining;
-            if hello.opening == self.opening && usize::from(hello.index) < SUBFLOWS {
+            let is_known = hello.opening == self.opening && usize::from(hello.index) < SUBFLOWS;
+            if is_known && window::enlarge(&stream).is_ok() {
                 self.joined.insert(hello.index, stream);
             }
             if self.joined.len() == SUBFLOWS {
@@ -133,7 +135,7 @@ impl<S> Drop for Accepted<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Accepted<S> {
+impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncRead for Accepted<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -155,7 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Accepted<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Accepted<S> {
+impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncWrite for Accepted<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::hello::{Hello, Opening};
-use super::{Bond, Header, SUBFLOWS, switch_of};
+use super::{Bond, Header, SUBFLOWS, switch_of, window};
 use crate::dial::Tcp;
 
 /// Below this round trip, one connection carries more than 6 Gbit/s.
@@ -143,6 +143,7 @@ async fn join(
     opening: Opening,
 ) -> io::Result<Outcome> {
     for (index, subflow) in (0..).zip(&mut subflows) {
+        window::enlarge(&subflow)?;
         subflow.write_all(&Hello { client, index, opening: opening.clone() }.encode()).await?;
     }
     let mut header = Header::default();

@@ -16,6 +16,7 @@ mod dialed;
 mod hello;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -151,3 +151,14 @@ async fn a_reset_of_any_subflow_fails_a_waiting_read() {
     socket2::SockRef::from(&peers.remove(5)).set_linger(Some(Duration::ZERO)).unwrap();
     assert_eq!(read(&mut bond).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
 }
+
+#[tokio::test]
+async fn an_enlarged_window_stays_large_and_still_delivers_a_single_byte() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut subflow = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    window::enlarge(&subflow).unwrap();
+    let (mut peer, _) = listener.accept().await.unwrap();
+    assert_eq!(tokio::join!(subflow.read_u8(), peer.write_u8(7)).0.unwrap(), 7);
+    let buffer_bytes = socket2::SockRef::from(&subflow).recv_buffer_size().unwrap();
+    assert!(buffer_bytes >= window::WINDOW_BYTES as usize, "{buffer_bytes}");
+}
