@@ -149,8 +149,9 @@ class Objects(Feature):
     def copy(self, choice: random.Random) -> None:
         source, target, began = self.choose_source(choice), self.choose_target(choice), time.monotonic()
         headers = {"x-amz-copy-source": source.name, "x-amz-metadata-directive": "REPLACE" if source is target else "COPY"}
+        largest = max(size or 0 for size in source.possible(began))
         with self.storing():
-            if not target.copy_from(source, lambda: self.s3.send("PUT", target.name, "", headers, [404]).status == 200):
+            if not target.copy_from(source, lambda: self.s3.send("PUT", target.name, "", headers, [404], largest).status == 200):
                 source.check(began, None)
 
     @action(weight=2, covers=["DeleteKey"])

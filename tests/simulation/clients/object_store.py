@@ -31,11 +31,13 @@ def text(element: Element, path: str) -> str:
 
 
 class ObjectStore(S3):
-    def send(self, method: str, path: str, document: str, headers: Mapping[str, str] | None = None, refusals: Collection[int] = ()) -> Response:
+    def send(
+        self, method: str, path: str, document: str, headers: Mapping[str, str] | None = None, refusals: Collection[int] = (), copied_bytes: int = 0
+    ) -> Response:
         """Copies, completions and batches can fail after the status 200."""
         digest = {"content-md5": base64.b64encode(hashlib.md5(document.encode()).digest()).decode()} if document else {}
-        with self.run.request(f"{method} {path}"):
-            response = self.call(method, path, document.encode(), {**digest, **(headers or {})}, refusals)
+        with self.run.request(f"{method} {path}", writes=self.blocks_of(copied_bytes)):
+            response = self.call(method, path, document.encode(), {**digest, **(headers or {})}, refusals, copied_bytes=copied_bytes)
             if response.status == 200 and b"<Error" in response.body:
                 raise Failed(f"{method} {path}: {response.body.strip()[:400]!r}")
         return response
@@ -95,7 +97,7 @@ class ObjectStore(S3):
         headers = sigv4.signed_headers(self.address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
         connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
         self.run.log(f"{what} for {seconds} s")
-        with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX, self.blocks_of(body)), contextlib.closing(connection):
+        with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX, self.blocks_of(len(body))), contextlib.closing(connection):
             try:
                 connection.request(method, path, headers=headers)
                 yield connection
