@@ -1,8 +1,7 @@
 """CPU time, memory and disk space of Ozonide and of MinIO under the same S3 load, as medians of alternating rounds.
 
 Ozonide has a process for each daemon, and either three replicas on three datanodes or rs-3-2 on five. Once, the gateway is inside a datanode.
- MinIO erasure-codes over four
-directories, with four processes or with one. Needs Go, root, and `minio` in PATH.
+MinIO erasure-codes over four directories, with four processes or with one. Needs Go, root, and `minio` in PATH.
 """
 
 import collections
