@@ -70,10 +70,13 @@ impl Collector {
             None => directory.stored_segments().await?.into_iter().map(|(id, _)| id).collect(),
         };
         stored.retain(|id| id.origin > 0 || id.sequence < checkpoint.next);
+        let (checkpoints, rollbacks) = tokio::try_join!(
+            directory.sequences(CHECKPOINTS, 0),
+            directory.sequences(ROLLBACKS, 0)
+        )?;
         let mut obsolete = Vec::new();
-        for kind in [CHECKPOINTS, ROLLBACKS] {
-            let older =
-                directory.sequences(kind, 0).await?.into_iter().filter(|it| it.0 < checkpoint.next);
+        for (kind, listed) in [(CHECKPOINTS, checkpoints), (ROLLBACKS, rollbacks)] {
+            let older = listed.into_iter().filter(|it| it.0 < checkpoint.next);
             obsolete
                 .extend(older.map(|it| directory.key(&format!("{kind}{}", sequence_name(it.0)))));
         }

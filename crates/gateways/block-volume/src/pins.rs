@@ -19,6 +19,8 @@ use crate::replay;
 use crate::store::{Condition, Put};
 
 pub const ROLLBACKS: &str = "rollbacks/";
+/// A round of compaction checks every pin three times, and writers may wait for it.
+const STATUSES_IN_FLIGHT_MAX: usize = 128;
 
 /// A pin with its map.
 pub struct Pinned {
@@ -114,13 +116,23 @@ pub async fn names(directory: &Directory, kind: &str) -> Result<Vec<String>> {
 ///
 /// Snapshots come first: a clone of a snapshot, and a rollback to it, are pinned before it can be deleted.
 pub fn keys(directory: &Directory, first: u64) -> BoxStream<'_, Result<String>> {
+    keys_by_kind(directory, first).map_ok(|keys| stream::iter(keys).map(Ok)).try_flatten().boxed()
+}
+
+fn keys_by_kind(directory: &Directory, first: u64) -> BoxStream<'_, Result<Vec<String>>> {
     let kinds = [SNAPSHOTS, CLONES, ROLLBACKS].map(str::to_owned);
     let listings = stream::iter(kinds).then(move |kind| async move {
         let mut names = names(directory, &kind).await?;
         names.retain(|name| kind != ROLLBACKS || sequence_of(name) >= Some(first));
-        Result::Ok(stream::iter(names).map(move |name| Ok(directory.key(&format!("{kind}{name}")))))
+        Ok(names.iter().map(|name| directory.key(&format!("{kind}{name}"))).collect())
     });
-    listings.try_flatten().boxed()
+    listings.boxed()
+}
+
+/// A key with its generation, if it exists.
+async fn with_generation(directory: &Directory, key: String) -> Result<(String, Option<u64>)> {
+    let status = optional(directory.store.status(&key).await)?;
+    Ok((key, status.map(|it| it.generation)))
 }
 
 /// What garbage collection and compaction need of a pin.
@@ -160,15 +172,17 @@ impl PinCache {
         first: u64,
     ) -> Result<BTreeSet<SegmentId>> {
         let mut current = BTreeMap::new();
-        let mut keys = keys(directory, first);
-        while let Some(key) = keys.try_next().await? {
-            let generation = optional(directory.store.status(&key).await)?.map(|it| it.generation);
-            let entry = match self.0.get(&key).filter(|entry| Some(entry.generation) == generation)
-            {
-                Some(entry) => Some(entry.clone()),
-                None => read(directory, &key).await?.map(|pin| Arc::new(pin.into())),
-            };
-            current.extend(entry.map(|entry| (key, entry)));
+        let mut kinds = keys_by_kind(directory, first);
+        while let Some(keys) = kinds.try_next().await? {
+            let statuses = stream::iter(keys).map(|key| with_generation(directory, key));
+            let found: Vec<_> = statuses.buffered(STATUSES_IN_FLIGHT_MAX).try_collect().await?;
+            for (key, generation) in found {
+                let entry = match self.0.get(&key).filter(|it| Some(it.generation) == generation) {
+                    Some(entry) => Some(entry.clone()),
+                    None => read(directory, &key).await?.map(|pin| Arc::new(pin.into())),
+                };
+                current.extend(entry.map(|entry| (key, entry)));
+            }
         }
         self.0 = current;
         Ok(self.holds().flat_map(|hold| &hold.segments).map(|(id, _)| *id).collect())

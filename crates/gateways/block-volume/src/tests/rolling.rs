@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::*;
 
@@ -180,6 +180,31 @@ async fn snapshots_that_stay_are_not_copied_again_and_again() {
     for load in LOADS {
         assert!(peak_percent(load, usize::MAX).await <= 150);
     }
+}
+
+/// How long a guest takes to overwrite its disk many times, which it has to wait for compaction for.
+async fn overwrite_time(snapshots: u8) -> Duration {
+    let mut guest = Guest::new(SIZE).await;
+    for round in 0..snapshots {
+        guest.snapshot(round).await;
+    }
+    let whole = Load { hot: guest.content.len(), scattered: 0 };
+    let mut began = Instant::now();
+    for round in 2..40 {
+        // The first rounds read the maps of the snapshots.
+        if round == 10 {
+            began = Instant::now();
+        }
+        guest.work(round, whole).await;
+    }
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_do_not_wait_for_one_round_trip_per_snapshot() {
+    let (one, many) = (overwrite_time(1).await, overwrite_time(100).await);
+    println!("{one:?} with one snapshot, {many:?} with 100");
+    assert!(many < 4 * one);
 }
 
 #[tokio::test(start_paused = true)]
