@@ -68,20 +68,19 @@ async fn a_deleted_replica_does_not_come_back_from_the_log() {
 
 #[tokio::test]
 async fn the_replay_of_a_commit_behind_the_close_of_a_corrupt_replica_fails_no_pipeline() {
-    // The leader has admitted the second block before it applied the close.
-    let mut log = log_of([large_block(1), close()]).await;
-    let late = log_of([large_block(2)]).await.remove(0);
-    log.push(Committed { at: at(3), ..late });
-    let (disks, mut applied) = (Disks::new(), Vec::new());
+    let (disks, mut log) = (Disks::new(), Vec::new());
     {
         let dn = disks.start();
         let machine = open(&disks, &dn);
-        run(&machine, &mut applied, large_block(1)).await;
-        run(&machine, &mut applied, close()).await;
+        for request in [large_block(1), large_block(2), close()] {
+            run(&machine, &mut log, request).await;
+        }
         dn.store.mark_unhealthy(&dn.store.get(ID).unwrap(), "a test").unwrap();
     }
+    // The leader has admitted this block before it applied the close.
+    log.push(log_of([large_block(3)]).await.remove(0).entry.log_data);
     let dn = disks.start();
-    open(&disks, &dn).apply(log);
+    replay(&open(&disks, &dn), &log);
     assert_eq!(reach(&dn), Some((ReplicaState::Unhealthy, 1)));
     assert_eq!(disks.mail().pipeline_actions, [], "the pipeline goes on");
 }

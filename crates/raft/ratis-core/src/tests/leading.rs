@@ -250,10 +250,9 @@ fn a_read_waits_for_a_majority_that_answers_after_it_came() {
     a.wait(50);
     let (early, _) = a.appends_to("b").remove(0);
     a.act(|core, now| core.read(now, RequestId(5)));
-    assert!(a.appends_to("b").is_empty(), "one heartbeat at a time");
+    let (later, _) = a.appends_to("b").remove(0);
     a.replied("b", &early, AppendResult::Success, None, 1);
     assert!(!a.did.contains(&Effect::Read(RequestId(5), Some(0))), "that was sent before");
-    let (later, _) = a.appends_to("b").remove(0);
     a.replied("b", &later, AppendResult::Success, None, 1);
     assert!(a.did.contains(&Effect::Read(RequestId(5), Some(0))), "{:?}", a.did);
 }
