@@ -5,27 +5,24 @@ use std::time::Duration;
 
 use container_store::{Container, StoreError};
 use hdds_proto::convert;
-use hdds_proto::datanode::{
-    CloseContainerRequestProto, ContainerCommandRequestProto, Type as ContainerCommand,
-};
 use hdds_proto::hdds::{
     CloseContainerCommandProto, ClosePipelineCommandProto, CreatePipelineCommandProto,
     DatanodeDetailsProto, DeleteBlocksCommandProto, DeleteContainerCommandProto, ScmCommandProto,
     SetNodeOperationalStateCommandProto, close_pipeline_info, scm_command_proto::Type,
 };
 use hdds_types::ContainerId;
-use multiraft::{ClientRequest, GroupId, MultiRaft, RaftError, Role};
+use multiraft::{GroupId, MultiRaft, RaftError, Role};
 use ozone_daemon::now_ms;
 use ozone_daemon::tasks;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio_util::sync::CancellationToken;
 
 use super::new_pipelines::NewPipelines;
+use super::pipeline_close;
 use super::queue::{Executor, QueuedCommand, done};
 use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
 use crate::node::{Node, Services};
-use crate::pipeline::message;
 use crate::replication::{ReplicationCommand, ReplicationSupervisor, Task};
 use crate::scanner;
 
@@ -319,9 +316,8 @@ async fn close_container(
         services.dispatcher.close_replica(container, &command, group.is_some())
     });
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
-        let (node, services) = (node.clone(), services.clone());
-        // Every member submits the close, but only the leader's submission takes effect.
-        tasks::spawn(async move { submit_close(&node, &services, group, id, token).await });
+        let datanode = node.identity.lock().id.to_string();
+        tasks::spawn(pipeline_close::submit(Arc::downgrade(services), group, id, datanode, token));
     }
 }
 
@@ -332,39 +328,6 @@ async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
     services.dispatcher.may_need_log(container)
         && services.raft.info(group).is_none()
         && !matches!(services.raft.remove_group(group).await, Err(RaftError::GroupMismatch(_)))
-}
-
-/// Submits a CloseContainer to the pipeline's Raft group. `token` is SCM's container token, which a
-/// secure pipeline verifies as for any client.
-async fn submit_close(
-    node: &Node,
-    services: &Services,
-    group: GroupId,
-    id: ContainerId,
-    token: Option<String>,
-) {
-    let request = ContainerCommandRequestProto {
-        encoded_token: token,
-        cmd_type: ContainerCommand::CloseContainer.into(),
-        trace_id: Some(String::new()),
-        container_id: id.0.cast_signed(),
-        datanode_uuid: node.identity.lock().id.to_string(),
-        close_container: Some(Box::new(CloseContainerRequestProto {})),
-        ..ContainerCommandRequestProto::default()
-    };
-    let request = ClientRequest {
-        client: *uuid::Uuid::new_v4().as_bytes(),
-        call: 1,
-        message: message::encode(&request, &[]),
-        context: None,
-    };
-    match services.raft.write(group, request).await {
-        Ok(_) => {}
-        Err(RaftError::NotLeader { .. }) => {}
-        Err(error) => {
-            tracing::warn!(container = %id, %error, "failed to submit the container close to the pipeline")
-        }
-    }
 }
 
 /// Runs a step on the container's own lane, behind its writes.

@@ -17,6 +17,7 @@ mod leadership;
 mod new_pipelines;
 mod om_services;
 mod outbox;
+mod pipeline_close;
 mod queue;
 pub mod reports;
 

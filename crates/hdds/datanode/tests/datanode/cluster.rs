@@ -484,9 +484,26 @@ async fn a_new_pipeline_is_closed_only_if_scm_repeats_the_command() {
     .await;
 }
 
-/// SCM's orders for a container's end: closed through the pipeline, then its blocks removed.
-async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
-    let scm = &cluster.scm;
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_container_closes_although_its_pipeline_has_no_leader_when_the_command_arrives() {
+    let (cluster, pipeline) = (Cluster::start(3).await, PipelineId::random());
+    cluster.create_pipeline(pipeline);
+    let written = cluster.write(pipeline, put_small_file(1, b"small")).await;
+    assert_eq!(written.result(), Code::Success);
+    let all = Vec::from_iter(cluster.datanodes.iter().map(|it| it.node().services().unwrap()));
+    let id = ContainerId(CONTAINER.cast_unsigned());
+    eventually("all have the container", || all.iter().all(|it| it.store.get(id).is_some())).await;
+    let mut has_stepped_down = false;
+    for services in &all {
+        has_stepped_down |=
+            services.raft.transfer_leadership(pipeline.0, None, DEADLINE).await.is_ok();
+    }
+    assert!(has_stepped_down);
+    close_container(&cluster.scm, pipeline).await;
+}
+
+/// Sends the command once, and waits for its effect.
+async fn close_container(scm: &FakeScm, pipeline: PipelineId) {
     scm.send_command(&ScmCommandProto {
         command_type: scm_command_proto::Type::CloseContainerCommand.into(),
         close_container_command_proto: Some(Box::new(CloseContainerCommandProto {
@@ -501,6 +518,12 @@ async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
         scm.all(|heard| heard.containers.get(&CONTAINER) == Some(&State::Closed))
     })
     .await;
+}
+
+/// SCM's orders for a container's end: closed through the pipeline, then its blocks removed.
+async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
+    let scm = &cluster.scm;
+    close_container(scm, pipeline).await;
     scm.send_command(&close_pipeline(pipeline));
     eventually("the pipeline is gone", || scm.all(|heard| heard.leads.is_empty())).await;
     scm.send_command(&ScmCommandProto {
