@@ -1,19 +1,41 @@
 """The S3 gateways inside the datanodes, which read local replicas without a socket."""
 
 import copy
+import http.client
 import random
+import socket
 
 from tests.harness.deployed import S3_PORT
 from tests.simulation.actions.objects import Objects
 from tests.simulation.catalog import Feature, action
+from tests.simulation.clients.guest import KEEPALIVE
 from tests.simulation.clients.object_store import ObjectStore
+from tests.simulation.clients.s3 import TIMEOUT_SECONDS
 from tests.simulation.outcomes import Inapplicable
+
+CONNECT_SECONDS = 10
+
+
+class ProbingConnection(http.client.HTTPConnection):
+    """Fails when its server's machine is silent. TCP's back-off would make it wait long after the silence has ended."""
+
+    def connect(self) -> None:
+        super().connect()
+        self.sock.settimeout(TIMEOUT_SECONDS)
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in KEEPALIVE.items():
+            self.sock.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+class DatanodeClient(ObjectStore):
+    def connection(self) -> http.client.HTTPConnection:
+        return ProbingConnection(self.address, timeout=CONNECT_SECONDS)
 
 
 class EmbeddedS3(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "embedded-s3", 0.15, ("objects",), {"ozonide.s3.embedded": "true"}
-    # The last release has no such gateway. The others give each gateway its own settings.
-    EXCLUDES = ("upgrade", "other-settings", "site-guards")
+    # The last release has no such gateway, and one with a wrong clock has to reject every signature. The others give each gateway its own settings.
+    EXCLUDES = ("upgrade", "clocks", "other-settings", "site-guards")
 
     def start(self) -> None:
         self.run.load(f"{self.NAME} client", 2, self.use)
@@ -24,6 +46,6 @@ class EmbeddedS3(Feature):
         if not (running := [name for name in self.site.datanodes if name in self.site.processes]):
             raise Inapplicable
         objects = copy.copy(self.run.feature(Objects))
-        objects.s3 = ObjectStore(self.run, address=f"{self.site.host(choice.choice(running))}:{S3_PORT}")
+        objects.s3 = DatanodeClient(self.run, address=f"{self.site.host(choice.choice(running))}:{S3_PORT}")
         with self.run.latency.needing_every_machine():
             choice.choice([objects.put, objects.copy, objects.get, objects.get_range])(choice)

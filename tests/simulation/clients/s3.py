@@ -30,6 +30,9 @@ class S3:
     def sign(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Mapping[str, str]:
         return sigv4.signed_headers(self.address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
 
+    def connection(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
+
     def blocks_of(self, size: int) -> int:
         """Each is a write of its own. Only the feature `small-blocks` makes them shorter than an object, with 1 MB."""
         return max(math.ceil(size / (1 << 20)), 1) if "small-blocks" in self.run.features else 1
@@ -45,9 +48,8 @@ class S3:
         copied_bytes: int = 0,
     ) -> Response:
         """A status from 500 on is `Failed`, and one from 400 on is a `Violation` unless it is among `refusals`."""
-        address, what = self.address, f"{method} {path}"
-        signed = self.sign(method, path, body, headers or {})
-        connection = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
+        what, signed = f"{method} {path}", self.sign(method, path, body, headers or {})
+        connection = self.connection()
         with self.run.request(what, seconds, self.blocks_of(copied_bytes or len(body))) as began:
             try:
                 connection.request(method, path, body, signed)
