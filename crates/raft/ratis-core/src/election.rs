@@ -367,13 +367,12 @@ impl Core {
     }
 
     /// Whether this node's denial is a veto, so that the group has no leader until it campaigns itself. Its own timeout may be far
-    /// longer than the candidate's: a former leader was promised no heartbeats.
+    /// longer than the candidate's: a former leader was promised no heartbeats, and may rest with a longer log.
     fn must_stand_in_for(&self, candidate: &PeerId) -> bool {
         let conf = self.conf();
         matches!(self.role, RoleState::Follower(_))
             && conf.priority(&self.settings.id) > conf.priority(candidate)
             && self.settings.pre_vote
-            && !self.rests()
             && self.may_campaign()
     }
 

@@ -238,6 +238,17 @@ fn who_rests_after_stepping_down_does_not_keep_others_from_leading_by_its_priori
 }
 
 #[test]
+fn a_former_leader_that_vetoes_a_shorter_log_campaigns_although_it_rests() {
+    let group = vec![peer("a", 1), peer("b", 0), peer("c", 0)];
+    let mut member = Member::with(group, Recovered::default()).lead();
+    member.flush();
+    member.wait(300);
+    assert_eq!(member.core.leadership().role, Role::Follower);
+    assert!(!member.grants("b", 1, true, None));
+    assert_eq!(member.asks().len(), 2, "nobody else can be elected");
+}
+
+#[test]
 fn the_first_election_of_a_new_group_does_not_wait() {
     let settings = Settings {
         first_election_delay: Some(50),
