@@ -124,7 +124,7 @@ class Truth(Feature):
         """If only a leader without a quorum wrote to one, SCM waits for origins that never had a replica."""
         for id in [id for id, state in self.site.admin.containers(with_archive=True).items() if state == "QUASI_CLOSED"]:
             replicas = self.site.admin.replicas(id).values()
-            if len(replicas) >= 3 and len({it["placeOfBirth"] for it in replicas}) == 1 and not any(it["sequenceId"] for it in replicas):
+            if len(replicas) >= 3 and len({str(it["placeOfBirth"]) for it in replicas}) == 1 and not any(it["sequenceId"] for it in replicas):
                 self.site.admin.attempt("admin", "container", "close", "--origins-lost", id)
 
     def roll_back(self, since: float) -> None:
