@@ -3,12 +3,11 @@
 import copy
 import http.client
 import random
-import socket
 
 from tests.harness.deployed import S3_PORT
 from tests.simulation.actions.objects import Objects
 from tests.simulation.catalog import Feature, action
-from tests.simulation.clients.guest import KEEPALIVE
+from tests.simulation.clients import keepalive
 from tests.simulation.clients.object_store import ObjectStore
 from tests.simulation.clients.s3 import TIMEOUT_SECONDS
 from tests.simulation.outcomes import Inapplicable
@@ -22,9 +21,7 @@ class ProbingConnection(http.client.HTTPConnection):
     def connect(self) -> None:
         super().connect()
         self.sock.settimeout(TIMEOUT_SECONDS)
-        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in KEEPALIVE.items():
-            self.sock.setsockopt(socket.IPPROTO_TCP, option, value)
+        keepalive.enable(self.sock)
 
 
 class DatanodeClient(ObjectStore):

@@ -1,10 +1,10 @@
 """An NBD client that behaves like QEMU with `reconnect-delay`: when its connection breaks, it connects again and repeats the request."""
 
 import contextlib
-import socket
 import time
 
 from tests.harness import nbd
+from tests.simulation.clients import keepalive
 from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX, Limit
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.run import Run
@@ -13,8 +13,6 @@ PORT = 10809
 RECONNECT_SECONDS = 1
 # A server waits so long for the one that had the disk before.
 HANDOVER_SECONDS = 5
-# Requests may wait for as long as the cluster is down, so only TCP shows that the server's machine is gone.
-KEEPALIVE = {socket.TCP_KEEPIDLE: 4, socket.TCP_KEEPINTVL: 2, socket.TCP_KEEPCNT: 3, socket.TCP_USER_TIMEOUT: 10_000}
 
 
 class Rejected(Violation):
@@ -63,9 +61,8 @@ class Guest:
     def _connect(self) -> nbd.Client:
         self.client = client = nbd.Client(PORT, self.run.site.gateway_host, seconds=10)
         client.socket.settimeout(None)
-        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in KEEPALIVE.items():
-            client.socket.setsockopt(socket.IPPROTO_TCP, option, value)
+        # Requests may wait for as long as the cluster is down, so only TCP shows that the server's machine is gone.
+        keepalive.enable(client.socket)
         began, (kind, message) = time.monotonic(), client.go(self.export)
         if kind == nbd.ACK:
             return client

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from xml.etree import ElementTree
 
 from tests.harness import sigv4
-from tests.simulation.clients.s3 import S3, TIMEOUT_SECONDS, Response
+from tests.simulation.clients.s3 import S3, Response
 from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
 
@@ -95,7 +95,7 @@ class ObjectStore(S3):
         """Sends only the headers, of a request in which the client pauses for `seconds`."""
         site, what = self.run.site, f"slow {method} {path} with {len(body)} bytes"
         headers = sigv4.signed_headers(self.address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
-        connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
+        connection = self.connection()
         self.run.log(f"{what} for {seconds} s")
         with self.run.request(what, seconds + UNDISTURBED_SECONDS_MAX, self.blocks_of(len(body))), contextlib.closing(connection):
             try:
