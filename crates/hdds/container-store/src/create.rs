@@ -170,6 +170,7 @@ impl ContainerStore {
             Presence::Gone(error) => return Err(error),
             Presence::Reserved => {}
         }
+        self.displace_import(container.id());
         // Record the container only after its files exist, so that it can be created again after a
         // crash in between.
         let create = || {

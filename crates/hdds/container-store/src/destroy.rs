@@ -133,17 +133,17 @@ impl ContainerStore {
         check_no_foreign_file(container)
     }
 
-    /// Removes what a move has left on the old volume.
+    /// Removes what the move of `old` to `moved` has left on the old volume.
     ///
     /// # Errors
     /// The replica has not moved; I/O failed, and the next start removes the rest.
-    pub fn remove_moved(&self, old: &Container) -> Result<(), StoreError> {
+    pub fn remove_moved(&self, old: &Container, moved: &Container) -> Result<(), StoreError> {
         let id = old.id();
         let served = self.get(id);
         let is_superseded = match &served {
             Some(new) => !Arc::ptr_eq(new.volume(), old.volume()) && new.bcsid() >= old.bcsid(),
-            // The moved replica was deleted since, or was lost with its new volume.
-            None => !self.is_missing(id),
+            // The moved replica was deleted since, or was lost with its new volume. An erasure-coded one is missing in both cases.
+            None => !self.is_missing(id) || moved.state() == ReplicaState::Deleted,
         };
         ensure(is_superseded && old.state() == ReplicaState::Deleted, id, "it has not moved")?;
         let trash = move_to_trash(old)?;

@@ -42,8 +42,9 @@ pub struct ContainerStore {
     pub(crate) open_database: OpenDatabase,
     /// Second replicas of a container, on a volume that was away while the first was imported. Each is served once the first is deleted.
     pub(crate) shadowed: Mutex<Vec<Arc<Container>>>,
-    /// Containers that are being imported or moved.
-    pub(crate) arriving: Mutex<FxHashSet<ContainerId>>,
+    /// Containers that are being imported or moved. An import holds the lock of its container from the moment that it uses the
+    /// container's directory and rows, and a creation waits for that lock.
+    pub(crate) arriving: Mutex<FxHashMap<ContainerId, Arc<Mutex<()>>>>,
     layout: AtomicU32,
     /// New containers have their small blocks in packs.
     pub(crate) packs: AtomicBool,

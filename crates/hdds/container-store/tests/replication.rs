@@ -6,7 +6,9 @@ use std::io::Read;
 use std::sync::Arc;
 
 use common::{BLOCKS, ID, Node, block_id, content, filled};
-use container_store::{Code, Container, ContainerStore, NewContainer, ReplicaState};
+use container_store::{
+    Code, Container, ContainerStore, NewContainer, ReplicaDeletion, ReplicaState,
+};
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
 
@@ -63,6 +65,59 @@ fn a_copy_has_all_blocks_and_the_origin_of_the_first_one_also_after_a_restart() 
     assert_whole(&to.start("dn-2"));
 }
 
+/// Calls a function before its first read.
+struct Interrupted<'a, F>(Option<F>, &'a [u8]);
+
+impl<F: FnOnce()> Read for Interrupted<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        if let Some(interruption) = self.0.take() {
+            interruption();
+        }
+        self.1.read(buffer)
+    }
+}
+
+#[test]
+fn an_import_leaves_a_container_alone_that_the_pipeline_creates_meanwhile() {
+    let from = Node::new();
+    let source = from.start("dn-1");
+    let archive = packed(&source, &filled(&source, ID));
+    for disks in [&["d1"][..], &["d1", "d2"]] {
+        let to = Node::new();
+        let target = to.start_on("dn-2", disks);
+        let reserve = || drop(target.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap());
+        let imported = target.import(ID, 1 << 20, Interrupted(Some(reserve), &archive));
+        assert_eq!(imported.unwrap_err().code, Code::ContainerExists);
+        assert_eq!(filled(&target, ID).origin_node(), "dn-2");
+        assert_eq!(locations(&to), 1);
+        assert_whole(&target);
+    }
+}
+
+#[test]
+fn a_creation_takes_the_place_of_an_import_whose_files_are_there_already() {
+    let (from, to) = (Node::new(), Node::new());
+    let source = from.start("dn-1");
+    let archive = packed(&source, &filled(&source, ID));
+    let target = to.start("dn-2");
+    std::thread::scope(|scope| {
+        let import = scope.spawn(|| target.import(ID, 1, archive.as_slice()).map(drop));
+        while locations(&to) == 0 && !import.is_finished() {
+            std::thread::yield_now();
+        }
+        let (_, is_new) = target.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap();
+        if is_new {
+            filled(&target, ID);
+        }
+        let imported = import.join().unwrap().map_err(|error| error.code);
+        assert_eq!(imported, if is_new { Err(Code::ContainerExists) } else { Ok(()) });
+    });
+    assert_whole(&target);
+    target.close().unwrap();
+    drop(target);
+    assert_whole(&to.start("dn-2"));
+}
+
 #[test]
 fn a_container_moves_to_another_disk_and_nothing_is_left_on_the_old_one() {
     let node = Node::new();
@@ -80,7 +135,7 @@ fn a_container_moves_to_another_disk_and_nothing_is_left_on_the_old_one() {
         assert_eq!(store.read_chunk(&container, 3, 0, 900).unwrap(), content(3));
         assert!(store.relocate(&container, other, &|_| true).is_err(), "it is there already");
         if !restarts {
-            store.remove_moved(&container).unwrap();
+            store.remove_moved(&container, &moved).unwrap();
             assert_eq!((locations(&node), old.report().scm_used), (1, Some(0)));
         }
         store.close().unwrap();
@@ -90,6 +145,22 @@ fn a_container_moves_to_another_disk_and_nothing_is_left_on_the_old_one() {
     assert_whole(&store);
     assert_eq!(locations(&node), 1);
     assert!(!store.is_missing(ID));
+}
+
+#[test]
+fn the_source_of_a_move_is_removed_although_the_replica_was_deleted_meanwhile() {
+    for replica_index in [0, 1] {
+        let node = Node::new();
+        let store = node.start_on("dn-1", &["d1", "d2"]);
+        store.create(ID, &NewContainer::open("pipeline", replica_index)).unwrap();
+        let old = store.get(ID).unwrap();
+        store.close_container(&old).unwrap();
+        let other = store.volumes().iter().find(|volume| !Arc::ptr_eq(volume, old.volume()));
+        let moved = store.relocate(&old, other.unwrap(), &|_| true).unwrap();
+        store.delete_container(&moved, ReplicaDeletion::Empty).unwrap();
+        store.remove_moved(&old, &moved).unwrap();
+        assert_eq!(locations(&node), 0);
+    }
 }
 
 #[test]

@@ -6,8 +6,12 @@
 //! ```
 //! After a crash at any point, the next start removes the partial replica, which was not reported
 //! yet.
+//!
+//! A pipeline member that catches up may create the container from its Raft log meanwhile. The creation always wins, since the log
+//! cannot skip entries for an import that may still fail.
 
 use std::cell::Cell;
+use std::collections::hash_map;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +20,7 @@ use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
 use ozone_daemon::archive::is_file_name;
 use ozone_db::{Batch, Durability, Range};
 use ozone_host::{OpenMode, parent};
+use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tar::{Archive, Entry, EntryType};
 
@@ -70,7 +75,7 @@ impl ContainerStore {
     /// `archive`.
     ///
     /// # Errors
-    /// `CONTAINER_EXISTS` if the replica exists or is being imported; `DISK_OUT_OF_SPACE`; the
+    /// `CONTAINER_EXISTS` if the replica exists, is being imported or is created meanwhile; `DISK_OUT_OF_SPACE`; the
     /// archive belongs to another container, is truncated, or has a checksum mismatch.
     pub fn import(
         &self,
@@ -80,9 +85,14 @@ impl ContainerStore {
     ) -> Result<Arc<Container>, StoreError> {
         let mut incoming = self.expect_copy(id, bytes)?;
         let descriptor = incoming.unpack(archive)?;
+        let placing = self.placing_lock(id);
+        let _placing = placing.as_ref().map(|lock| lock.lock());
+        let is_absent = || self.get(id).map_or(Ok(()), |_| Err(exists(id)));
+        is_absent()?;
         let container = incoming.put_in_place(descriptor)?;
-        let settled =
-            self.check_arrived(&incoming, &container).and_then(|()| self.enter_copy(&container));
+        let settled = self
+            .check_arrived(&incoming, &container, &is_absent)
+            .and_then(|()| self.enter_import(&container));
         if let Err(error) = settled {
             self.discard_unfinished(&container);
             return Err(error);
@@ -93,13 +103,31 @@ impl ContainerStore {
         Ok(container)
     }
 
+    /// Waits until no import uses the directory and the rows of a reserved container. One that does gives up at its next block.
+    pub(crate) fn displace_import(&self, id: ContainerId) {
+        if let Some(placing) = self.placing_lock(id) {
+            drop(placing.lock());
+        }
+    }
+
+    fn placing_lock(&self, id: ContainerId) -> Option<Arc<Mutex<()>>> {
+        self.arriving.lock().get(&id).cloned()
+    }
+
+    /// Returns `false` if the container is being imported or moved already.
+    fn begin_arrival(&self, id: ContainerId) -> bool {
+        match self.arriving.lock().entry(id) {
+            hash_map::Entry::Occupied(_) => false,
+            hash_map::Entry::Vacant(place) => {
+                place.insert(Arc::default());
+                true
+            }
+        }
+    }
+
     fn expect_copy(&self, id: ContainerId, bytes: u64) -> Result<IncomingReplica<'_>, StoreError> {
-        let exists = || {
-            let message = format!("Container already exists with container Id {id}");
-            StoreError::new(Code::ContainerExists, message)
-        };
-        if self.get(id).is_some() || !self.arriving.lock().insert(id) {
-            return Err(exists());
+        if self.get(id).is_some() || !self.begin_arrival(id) {
+            return Err(exists(id));
         }
         let volume =
             volume::choose(self.volumes(), volume::Size::Known(bytes)).inspect_err(|_| {
@@ -121,7 +149,7 @@ impl ContainerStore {
                 format!("{} has no free space for container {id}", volume.root().display());
             return Err(StoreError::new(Code::DiskOutOfSpace, message));
         }
-        if !self.arriving.lock().insert(id) {
+        if !self.begin_arrival(id) {
             let message = format!("container {id} is already being imported or moved");
             return Err(StoreError::new(Code::ContainerExists, message));
         }
@@ -147,11 +175,12 @@ impl ContainerStore {
         }
     }
 
-    /// Loads the rows of an imported replica and verifies its checksums, unless it is UNHEALTHY.
+    /// Loads the rows of an imported replica and verifies its checksums, unless it is UNHEALTHY. Stops at an error of `may_go_on`.
     pub(super) fn check_arrived(
         &self,
         incoming: &IncomingReplica<'_>,
         container: &Arc<Container>,
+        may_go_on: &dyn Fn() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         if container.schema() == Schema::Three {
             self.load_copied_rows(incoming)?;
@@ -161,13 +190,26 @@ impl ContainerStore {
             return Err(StoreError::new(Code::ContainerMetadataError, doubt));
         }
         if container.state() != ReplicaState::Unhealthy {
-            self.verify_blocks(container)?;
+            self.verify_blocks_while(container, may_go_on)?;
         }
         Ok(())
     }
 
-    /// Writes the final descriptor of an imported replica and starts serving it.
-    pub(super) fn enter_copy(&self, container: &Arc<Container>) -> Result<(), StoreError> {
+    /// Starts serving an imported replica, unless the container has been reserved meanwhile.
+    fn enter_import(&self, container: &Arc<Container>) -> Result<(), StoreError> {
+        let id = container.id();
+        self.record_copy(container)?;
+        let served = self.containers.write().entry(id).or_insert_with(|| container.clone()).clone();
+        if !Arc::ptr_eq(&served, container) {
+            self.witness.removed(id, Durability::Logged)?;
+            return Err(exists(id));
+        }
+        container.volume().space.add_imported(container.bytes_used().cast_signed());
+        Ok(())
+    }
+
+    /// Writes the final descriptor of an imported or moved replica, and lists it in the witness.
+    pub(super) fn record_copy(&self, container: &Arc<Container>) -> Result<(), StoreError> {
         let descriptor = container.descriptor.lock();
         descriptor.write(container.host(), &container.descriptor_path()).map_err(|error| {
             failed(container.id(), "failed to write the descriptor of the imported replica", &error)
@@ -178,9 +220,6 @@ impl ContainerStore {
             descriptor.replica_index,
             Durability::Logged,
         )?;
-        drop(descriptor);
-        container.volume().space.add_imported(container.bytes_used().cast_signed());
-        self.containers.write().insert(container.id(), container.clone());
         Ok(())
     }
 
@@ -437,6 +476,11 @@ impl IncomingReplica<'_> {
         let volume = self.volume.clone();
         Ok(Arc::new(Container::new(volume, to, descriptor, form, Presence::OnDisk)))
     }
+}
+
+fn exists(id: ContainerId) -> StoreError {
+    let message = format!("Container already exists with container Id {id}");
+    StoreError::new(Code::ContainerExists, message)
 }
 
 fn check_length(name: &str, bytes: u64, size: u64) -> io::Result<()> {

@@ -57,8 +57,9 @@ impl ContainerStore {
         let descriptor =
             self.send_over(container, out, &mut incoming, ProgressReader { pipe, pace })?;
         let moved = incoming.put_in_place(descriptor)?;
-        let switched =
-            self.check_arrived(&incoming, &moved).and_then(|()| self.switch(container, &moved));
+        let switched = self
+            .check_arrived(&incoming, &moved, &|| Ok(()))
+            .and_then(|()| self.switch(container, &moved));
         if let Err(error) = switched {
             self.discard_unfinished(&moved);
             return Err(error);
@@ -103,7 +104,9 @@ impl ContainerStore {
             let message = format!("container {id} was modified during the move");
             return Err(StoreError::new(Code::ContainerInternalError, message));
         }
-        self.enter_copy(new)?;
+        self.record_copy(new)?;
+        new.volume().space.add_imported(new.bytes_used().cast_signed());
+        self.containers.write().insert(id, new.clone());
         of_old.state = ReplicaState::Deleted;
         if let Err(error) = of_old.write(old.host(), &old.descriptor_path()) {
             tracing::warn!(container = %id, dir = %old.dir().display(), %error, "failed to mark the source replica of a move as deleted; it may reappear after a restart");

@@ -109,11 +109,20 @@ impl Container {
 impl ContainerStore {
     /// Reads every committed chunk and verifies its checksums. Blocks that wait for their deletion may be gone already.
     pub(crate) fn verify_blocks(&self, container: &Container) -> Result<(), StoreError> {
+        self.verify_blocks_while(container, &|| Ok(()))
+    }
+
+    /// As [`Self::verify_blocks`], but stops at an error of `may_go_on`, which it calls before each block.
+    pub(crate) fn verify_blocks_while(
+        &self,
+        container: &Container,
+        may_go_on: &dyn Fn() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let (rows, mut verified) = (container.rows()?, Ok(()));
         let deleted = rows.pending_deletions()?;
         rows.visit_blocks(None, |local_id, block| {
             if !deleted.contains(&local_id) {
-                verified = block.and_then(|block| {
+                verified = may_go_on().and(block).and_then(|block| {
                     block.chunks.into_iter().try_for_each(|info| {
                         let chunk = ChunkWrite { local_id, info, data: Bytes::new() };
                         self.read_chunk_verified(container, &chunk).map(drop)

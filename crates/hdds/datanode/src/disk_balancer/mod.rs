@@ -99,12 +99,18 @@ impl BalancerSettings {
     }
 }
 
+/// The source replica of a finished move, which stays for its readers until a time.
+struct Leftover {
+    until: Instant,
+    source: Arc<Container>,
+    moved: Arc<Container>,
+}
+
 /// The disk balancer's current configuration, and its statistics since startup.
 pub struct DiskBalancer {
     settings: BalancerSettings,
     config: Mutex<BalancerConfig>,
-    /// The source replicas of finished moves, each with the time at which it may be removed.
-    left: Mutex<Vec<(Instant, Arc<Container>)>>,
+    left: Mutex<Vec<Leftover>>,
     moved: AtomicU64,
     failed: AtomicU64,
     bytes: AtomicU64,
@@ -157,7 +163,7 @@ impl DiskBalancer {
     }
 
     fn disks(&self, store: &ContainerStore) -> Disks {
-        let left = self.left.lock().iter().map(|(_, old)| old.clone()).collect::<Vec<_>>();
+        let left = self.left.lock().iter().map(|it| it.source.clone()).collect::<Vec<_>>();
         Disks::of(store, &left)
     }
 

@@ -13,7 +13,7 @@ use hdds_proto::hdds::DiskBalancerRunningStatus as Status;
 use hdds_types::OperationalState;
 
 use super::choose::Move;
-use super::{DiskBalancer, PROTOCOL_NAME, protocol};
+use super::{DiskBalancer, Leftover, PROTOCOL_NAME, protocol};
 use crate::background::every;
 use crate::node::{Node, Services};
 use crate::throttle::DiskThrottle;
@@ -119,7 +119,8 @@ fn note(
             balancer.moved.fetch_add(1, Ordering::Relaxed);
             balancer.bytes.fetch_add(moved.bytes_used(), Ordering::Relaxed);
             let until = Instant::now() + balancer.settings.deletion_delay;
-            balancer.left.lock().push((until, one.container.clone()));
+            let (source, moved) = (one.container.clone(), moved.clone());
+            balancer.left.lock().push(Leftover { until, source, moved });
             true
         }
         other => {
@@ -133,14 +134,10 @@ fn note(
 
 fn remove_left(balancer: &DiskBalancer, services: &Services) {
     let now = Instant::now();
-    let mut left = balancer.left.lock();
-    let (due, later) = std::mem::take(&mut *left).into_iter().partition(|(at, _)| *at <= now);
-    *left = later;
-    drop(left);
-    let due: Vec<(Instant, Arc<Container>)> = due;
-    for (_, container) in due {
-        if let Err(error) = services.store.remove_moved(&container) {
-            tracing::warn!(container = %container.id(), %error, "failed to delete the source replica of a moved container; the next start retries");
+    let due: Vec<_> = balancer.left.lock().extract_if(.., |it| it.until <= now).collect();
+    for Leftover { source, moved, .. } in due {
+        if let Err(error) = services.store.remove_moved(&source, &moved) {
+            tracing::warn!(container = %source.id(), %error, "failed to delete the source replica of a moved container; the next start retries");
         }
     }
 }
