@@ -44,6 +44,7 @@ pub mod format;
 mod group;
 mod meta;
 mod metrics;
+mod overlap;
 mod queue;
 mod reader;
 mod recovery;

@@ -1,5 +1,5 @@
 //! Writes the logs of all groups on one disk in rounds, each a batch of writes followed by syncs.
-//! The writer runs on its own thread or in a group's event loop.
+//! The writer runs on its own thread or in a group's event loop. On a slow disk, its thread has helpers that sync several logs at once.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::error::LogError;
 use crate::files::{Change, LogFiles};
 use crate::group::{LogListener, Ticket};
 use crate::metrics::DiskMetrics;
+use crate::overlap::Overlap;
 use crate::queue::Queue;
 
 /// The maximum number of operations in one write round; the rest wait for the next round.
@@ -37,6 +38,8 @@ pub(crate) struct GroupFiles {
     pub files: LogFiles,
     pub listener: Arc<dyn LogListener>,
     ticket: Ticket,
+    /// The changes of this round from the first one that syncs by itself.
+    deferred: Vec<Change>,
     touched: bool,
     failure: Option<Arc<LogError>>,
     /// The group's `in_use.lock`, held until the group is closed.
@@ -50,6 +53,7 @@ impl GroupFiles {
             files,
             listener,
             ticket: Ticket::default(),
+            deferred: Vec::new(),
             touched: false,
             failure: None,
             _lock: lock,
@@ -60,6 +64,55 @@ impl GroupFiles {
         tracing::error!(error = %error, path = %self.root.display(), "raft log failed; the group accepts no more entries here");
         self.files.abandon();
         self.failure = Some(Arc::new(error));
+    }
+
+    fn apply(&mut self, change: Change) {
+        if self.failure.is_none()
+            && let Err(error) = self.files.change(change)
+        {
+            self.fail(error);
+        }
+    }
+
+    /// Makes the changes of the round durable, and reports that to the listener.
+    fn persist(&mut self, metrics: &DiskMetrics) {
+        for change in std::mem::take(&mut self.deferred) {
+            self.apply(change);
+            metrics.progressed();
+        }
+        let begun = Instant::now();
+        if self.failure.is_none()
+            && let Err(error) = self.files.sync()
+        {
+            self.fail(error);
+        }
+        match &self.failure {
+            None => {
+                metrics.synced(begun.elapsed());
+                self.listener.durable(self.ticket);
+            }
+            Some(error) => {
+                metrics.failed();
+                self.listener.failed(self.ticket, error.clone());
+            }
+        }
+    }
+
+    /// Preallocates for the next round, and syncs that unless operations wait in `queue`.
+    fn fill_ahead(&mut self, queue: &Queue<Operation>) {
+        if self.failure.is_some() {
+            return;
+        }
+        let filled = self
+            .files
+            .fill_ahead()
+            .and_then(|filled| if filled && queue.len() == 0 { self.files.sync() } else { Ok(()) });
+        if let Err(error) = filled {
+            self.fail(error);
+            if let Some(error) = &self.failure {
+                self.listener.failed(self.ticket, error.clone());
+            }
+        }
     }
 
     /// Closes the group's files, removing the open segment's padding unless the log has failed.
@@ -75,7 +128,8 @@ impl GroupFiles {
 /// Executes the queued log operations of all groups on one disk.
 pub(crate) struct Writer {
     pub queue: Queue<Operation>,
-    groups: FxHashMap<u64, GroupFiles>,
+    groups: FxHashMap<u64, Box<GroupFiles>>,
+    overlap: Overlap,
     touched: Vec<u64>,
     metrics: Arc<DiskMetrics>,
     /// The current round's number of operations, number of appends and appended bytes.
@@ -85,11 +139,12 @@ pub(crate) struct Writer {
 impl Writer {
     pub fn new(queue: Queue<Operation>, metrics: Arc<DiskMetrics>) -> Self {
         let (groups, touched) = (FxHashMap::default(), Vec::new());
-        Self { queue, groups, touched, metrics, counts: [0; 3] }
+        Self { queue, groups, overlap: Overlap::Never, touched, metrics, counts: [0; 3] }
     }
 
     /// The writer thread's loop: executes rounds until [`Operation::Stop`].
     pub fn run(mut self) {
+        self.overlap = Overlap::Now;
         loop {
             let first = self.queue.wait();
             self.metrics.begin_round();
@@ -138,20 +193,15 @@ impl Writer {
             self.counts[0] += 1;
             match operation {
                 Operation::Open(slot, files) => {
-                    self.groups.insert(slot, *files);
+                    self.groups.insert(slot, files);
                 }
                 Operation::Change(slot, ticket, change) => {
-                    let is_append = matches!(change, Change::Append(_));
                     if let Change::Append(frames) = &change {
                         bytes += frames.bytes_len();
                         self.counts[1] += 1;
                         self.counts[2] += frames.bytes_len();
                     }
                     self.change(slot, ticket, change);
-                    // The other changes sync by themselves.
-                    if !is_append {
-                        self.metrics.progressed();
-                    }
                 }
                 Operation::Close(slot, done) => {
                     self.finish_round();
@@ -176,50 +226,22 @@ impl Writer {
             self.touched.push(slot);
         }
         files.ticket = ticket;
-        if files.failure.is_none()
-            && let Err(error) = files.files.change(change)
-        {
-            files.fail(error);
+        if matches!(change, Change::Append(_)) && files.deferred.is_empty() {
+            files.apply(change);
+        } else {
+            files.deferred.push(change);
         }
     }
 
     /// Syncs the modified logs, reports to their listeners, then preallocates for the next round.
     fn finish_round(&mut self) {
-        let touched = std::mem::take(&mut self.touched);
-        for slot in &touched {
-            let Some(files) = self.groups.get_mut(slot) else { continue };
+        let mut touched: Vec<_> =
+            self.touched.drain(..).filter_map(|slot| self.groups.remove_entry(&slot)).collect();
+        self.overlap.each(&mut touched, |(_, files)| files.persist(&self.metrics));
+        for (slot, mut files) in touched {
+            files.fill_ahead(&self.queue);
             files.touched = false;
-            let begun = Instant::now();
-            if files.failure.is_none()
-                && let Err(error) = files.files.sync()
-            {
-                files.fail(error);
-            }
-            match &files.failure {
-                None => {
-                    self.metrics.synced(begun.elapsed());
-                    files.listener.durable(files.ticket);
-                }
-                Some(error) => {
-                    self.metrics.failed();
-                    files.listener.failed(files.ticket, error.clone());
-                }
-            }
-        }
-        for slot in touched {
-            let Some(files) = self.groups.get_mut(&slot) else { continue };
-            if files.failure.is_some() {
-                continue;
-            }
-            let filled = files.files.fill_ahead().and_then(|filled| {
-                if filled && self.queue.len() == 0 { files.files.sync() } else { Ok(()) }
-            });
-            if let Err(error) = filled {
-                files.fail(error);
-                if let Some(error) = &files.failure {
-                    files.listener.failed(files.ticket, error.clone());
-                }
-            }
+            self.groups.insert(slot, files);
         }
     }
 }
