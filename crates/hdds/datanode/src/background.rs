@@ -1,9 +1,8 @@
 //! The periodic services of a datanode: block deletion, volume checks and space measurement.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use container_store::Container;
@@ -41,9 +40,6 @@ const LOG_PURGE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Interval at which requests to close a container or pipeline are queued again, for the next heartbeat.
 const CLOSE_REQUEST_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Interval of the check that the machine still has its registered IP address.
-const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Starts all periodic services. They stop when the datanode does.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
@@ -92,7 +88,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         leave_slow_logs(node, services, slow)
     });
     report_capacity_changes(node, services);
-    report_address_changes(node, services);
+    crate::address::watch(node, services);
     let scrubber = Mutex::new(Scrubber::new(settings.replication.recovering_timeout));
     every(node, services, settings.replication.scrub_interval, move |_, services| {
         scrubber.lock().run(&services.store, Instant::now());
@@ -144,19 +140,6 @@ fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, CAPACITY_INTERVAL, move |node, services| {
         let capacity = Capacity::of(&reports::node_report(node, services), thresholds);
         if reported.lock().replace(capacity.clone()) != Some(capacity) {
-            node.outbox.report_node_now();
-        }
-    });
-}
-
-/// Sends heartbeats as soon as the machine loses its registered IP address. SCM takes the new one from them.
-fn report_address_changes(node: &Arc<Node>, services: &Arc<Services>) {
-    // Behind NAT, the address never is local.
-    let was_local = AtomicBool::new(false);
-    every(node, services, ADDRESS_INTERVAL, move |node, _| {
-        let registered = node.identity.lock().ip_address.parse::<IpAddr>();
-        let is_local = registered.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
-        if was_local.swap(is_local, Ordering::Relaxed) && !is_local {
             node.outbox.report_node_now();
         }
     });

@@ -10,6 +10,7 @@
 //! never waits for a disk; reports for SCM are in the outbox before the client gets its response.
 //! Start reading at [`Datanode`], then [`node::Node`] and [`dispatch`].
 
+mod address;
 mod authorization;
 mod background;
 mod diagnosis;

@@ -120,6 +120,7 @@ pub struct HeartbeatMetrics {
     took: Timer,
     failures: Counter,
     succeeded: parking_lot::Mutex<Option<std::time::Instant>>,
+    first_succeeded: std::sync::OnceLock<std::time::Instant>,
 }
 
 impl HeartbeatMetrics {
@@ -133,7 +134,14 @@ impl HeartbeatMetrics {
 
     /// Records that an SCM has just accepted a registration or a heartbeat.
     pub fn reached_scm(&self) {
-        *self.succeeded.lock() = Some(std::time::Instant::now());
+        let now = std::time::Instant::now();
+        self.first_succeeded.get_or_init(|| now);
+        *self.succeeded.lock() = Some(now);
+    }
+
+    /// Returns the time since an SCM first accepted a registration; `None` if none has.
+    pub fn since_first_success(&self) -> Option<Duration> {
+        self.first_succeeded.get().map(std::time::Instant::elapsed)
     }
 
     /// Returns the time since an SCM last accepted a registration or a heartbeat; `None` if none

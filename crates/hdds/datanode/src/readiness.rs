@@ -1,15 +1,14 @@
 //! Whether this datanode is ready.
 
-use std::net::SocketAddr;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use multiraft::{GroupInfo, MultiRaft};
 
+use crate::address::moved_peer;
 use crate::node::Node;
 
-/// How long a pipeline without a leader keeps a started datanode from being ready. It exceeds the time for which DNS caches keep a
+/// How long a pipeline without a leader keeps a datanode from being ready after its first registration. It exceeds the time for which DNS caches keep a
 /// former address. After it, the other members are probably down.
 const LEADER_WAIT: Duration = Duration::from_secs(90);
 /// A member that trails its leader by more entries would stall the writers if another member stopped.
@@ -18,7 +17,6 @@ const LAG_ENTRIES_MAX: u64 = 256;
 /// Tells an orchestrator whether it may stop the next datanode: this one must have rejoined its pipelines since its start.
 #[derive(Default)]
 pub struct Rejoining {
-    waits_since: OnceLock<Instant>,
     is_over: AtomicBool,
 }
 
@@ -27,17 +25,21 @@ impl Rejoining {
     pub fn readiness(&self, node: &Node) -> Result<String, String> {
         let state = of(node)?;
         if let Some(services) = node.services().filter(|_| !self.is_over.load(Ordering::Relaxed)) {
-            let identity = node.identity.lock().clone();
-            self.check(&services.raft, &identity.id.to_string(), &identity.ip_address)?;
+            Self::check(node, &services.raft)?;
             self.is_over.store(true, Ordering::Relaxed);
         }
         Ok(state)
     }
 
-    fn check(&self, raft: &MultiRaft, own: &str, ip: &str) -> Result<(), String> {
-        let needs_leaders = self.waits_since.get_or_init(Instant::now).elapsed() < LEADER_WAIT;
-        let groups = raft.groups().into_iter().filter_map(|id| raft.info(id));
-        let groups = groups.filter(|it| !has_former_address(it, own, ip));
+    fn check(node: &Node, raft: &MultiRaft) -> Result<(), String> {
+        let identity = node.identity.lock().clone();
+        let (own, ip) = (&identity.id.to_string(), identity.ip_address.parse().ok());
+        let needs_leaders = node.heartbeats.since_first_success().is_none_or(|it| it < LEADER_WAIT);
+        // SCM closes a pipeline whose member has stopped or moved, and a leader of Java never lets the latter rejoin.
+        let may_rejoin = |info: &GroupInfo| {
+            info.stopped.is_none() && ip.and_then(|ip| moved_peer(info, own, ip)).is_none()
+        };
+        let groups = raft.groups().into_iter().filter_map(|id| raft.info(id)).filter(may_rejoin);
         for info in groups.filter(|it| needs_leaders || it.leadership.leader.is_some()) {
             let rejoining =
                 |reason| format!("rejoining pipeline {}: {reason}", info.leadership.group);
@@ -45,13 +47,6 @@ impl Rejoining {
         }
         Ok(())
     }
-}
-
-/// Whether a pipeline lists this datanode at another IP address than `ip`. It can never rejoin that one, and SCM closes it.
-fn has_former_address(info: &GroupInfo, own: &str, ip: &str) -> bool {
-    let listed = info.peers.iter().find(|peer| peer.id == own.as_bytes());
-    let listed = listed.and_then(|peer| peer.address.parse::<SocketAddr>().ok());
-    listed.is_some_and(|address| ip.parse() != Ok(address.ip()))
 }
 
 /// Checks that the datanode has a working volume and a recent heartbeat to any SCM, and returns a

@@ -444,6 +444,7 @@ impl Actor {
     }
 
     fn stop_here(&mut self, reason: String) {
+        self.group.stopped.get_or_init(|| reason.clone());
         self.broken = Some(reason);
         self.group.lease.publish(0);
         let term = self.group.leadership.borrow().term;

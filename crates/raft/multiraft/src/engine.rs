@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use ozone_transport::{Addressee, Dialer, Peers};
 use parking_lot::{Mutex, RwLock};
 use ratis::Channels;
+use ratis::exception::Exception;
 use ratis::peer::AdminClient;
 use ratis::server::{Addresses, Limits, PEER_USER_TIMEOUT, Services};
 use ratis_core::{Millis, PeerId, Role, TermIndex};
@@ -211,9 +212,7 @@ impl MultiRaft {
         id: GroupId,
         peers: &[RaftPeerProto],
     ) -> Result<(), RaftError> {
-        let request = async {
-            AdminClient::new(&self.engine.channels, peer)?.add_group(id, peers.to_vec()).await
-        };
+        let request = async { self.admin_of(peer)?.add_group(id, peers.to_vec()).await };
         request.await.map_err(|e| crate::handlers::from_exception(id, e))
     }
 
@@ -226,8 +225,7 @@ impl MultiRaft {
         peer: &RaftPeerProto,
         id: GroupId,
     ) -> Result<(), RaftError> {
-        let request =
-            async { AdminClient::new(&self.engine.channels, peer)?.remove_group(id).await };
+        let request = async { self.admin_of(peer)?.remove_group(id).await };
         request.await.map_err(|e| crate::handlers::from_exception(id, e))
     }
 
@@ -394,6 +392,11 @@ impl MultiRaft {
     /// The load on the log writer of the disk that holds a group's log.
     pub fn workload(&self, id: GroupId) -> Option<Workload> {
         self.engine.groups.read().get(&id).map(|running| running.disk.workload())
+    }
+
+    /// A client of the admin service of `peer`.
+    pub(crate) fn admin_of(&self, peer: &RaftPeerProto) -> Result<AdminClient, Exception> {
+        AdminClient::new(&self.engine.channels, peer)
     }
 
     /// The storage directories that hold the Raft logs.

@@ -197,6 +197,8 @@ pub(crate) struct Group {
     pub retry: Mutex<RetryCache>,
     pub leadership: watch::Sender<Leadership>,
     pub leaderless_since: Mutex<Option<std::time::Instant>>,
+    /// Why this member no longer takes part in the group.
+    pub stopped: std::sync::OnceLock<String>,
     /// When the event loop needs its next tick, in milliseconds of the engine's clock.
     pub deadline: AtomicU64,
     /// Whether a tick is already queued in the mailbox.
@@ -239,6 +241,7 @@ impl Group {
             retry: Mutex::new(retry),
             leadership: watch::Sender::new(leadership),
             leaderless_since: Mutex::new(Some(std::time::Instant::now())),
+            stopped: std::sync::OnceLock::new(),
             deadline: AtomicU64::new(0),
             ticking: AtomicBool::new(false),
             withdrawn: AtomicBool::new(false),
@@ -348,6 +351,7 @@ impl Group {
             commits: self.commits().as_ref().clone(),
             directory: self.directory.clone(),
             without_leader: self.leaderless_since.lock().map(|since| since.elapsed()),
+            stopped: self.stopped.get().cloned(),
         }
     }
 

@@ -29,6 +29,7 @@
 //! loop), `effects.rs` and `apply.rs`; [`state_machine`] is the contract with users.
 
 mod actor;
+mod address;
 mod apply;
 mod clients;
 mod clock;

@@ -67,6 +67,8 @@ pub struct GroupInfo {
     pub directory: PathBuf,
     /// For how long this member has known no leader.
     pub without_leader: Option<Duration>,
+    /// Why this member no longer takes part in the group.
+    pub stopped: Option<String>,
 }
 
 impl GroupInfo {
@@ -87,6 +89,9 @@ impl GroupInfo {
     /// # Errors
     /// The reason why the member is not ready.
     pub fn readiness_within(&self, own: &str, lag_max: u64) -> Result<String, String> {
+        if let Some(reason) = &self.stopped {
+            return Err(format!("this member has stopped: {reason}"));
+        }
         let Leadership { term, role, leader, .. } = &self.leadership;
         let is_member = self.peers.iter().any(|peer| peer.id == own.as_bytes());
         let highest = self.commits.iter().map(|info| info.commit_index);

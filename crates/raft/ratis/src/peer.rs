@@ -7,9 +7,11 @@ use ozone_transport::Channel;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, GroupAddRequestProto,
     GroupManagementRequestProto, GroupRemoveRequestProto, InstallSnapshotReplyProto,
-    InstallSnapshotRequestProto, RaftGroupProto, RaftPeerProto, RaftRpcRequestProto,
-    ReadIndexReplyProto, ReadIndexRequestProto, RequestVoteReplyProto, RequestVoteRequestProto,
-    StartLeaderElectionReplyProto, StartLeaderElectionRequestProto, group_management_request_proto,
+    InstallSnapshotRequestProto, RaftClientReplyProto, RaftGroupProto, RaftPeerProto,
+    RaftRpcRequestProto, ReadIndexReplyProto, ReadIndexRequestProto, RequestVoteReplyProto,
+    RequestVoteRequestProto, SetConfigurationRequestProto, StartLeaderElectionReplyProto,
+    StartLeaderElectionRequestProto, group_management_request_proto,
+    set_configuration_request_proto::Mode,
 };
 use ratis_proto::grpc::admin_protocol_service_client::AdminProtocolServiceClient;
 use ratis_proto::grpc::raft_server_protocol_service_client::RaftServerProtocolServiceClient;
@@ -216,29 +218,45 @@ impl AdminClient {
         self.manage(group, group_management_request_proto::Op::GroupRemove(remove)).await
     }
 
+    /// Adds a voter to the group that the peer leads, or replaces the one with the same id.
+    ///
+    /// # Errors
+    /// The peer is unreachable or rejects the request, e.g. with [`Exception::NotLeader`].
+    pub async fn put_peer(&self, group: Uuid, voter: RaftPeerProto) -> Result<(), Exception> {
+        let request = SetConfigurationRequestProto {
+            rpc_request: Some(self.header(group)),
+            peers: vec![voter],
+            mode: Some(Mode::Add.into()),
+            ..Default::default()
+        };
+        outcome(self.client.clone().set_configuration(Request::new(request)).await)
+    }
+
     async fn manage(
         &self,
         group: Uuid,
         op: group_management_request_proto::Op,
     ) -> Result<(), Exception> {
-        let rpc_request = RaftRpcRequestProto {
+        let rpc_request = Some(self.header(group));
+        let request = GroupManagementRequestProto { rpc_request, op: Some(op) };
+        outcome(self.client.clone().group_management(Request::new(request)).await)
+    }
+
+    fn header(&self, group: Uuid) -> RaftRpcRequestProto {
+        RaftRpcRequestProto {
             requestor_id: Bytes::copy_from_slice(&rand::random::<[u8; 16]>()),
             reply_id: self.peer.clone(),
             raft_group_id: Some(ids::group_to(group)),
             call_id: 1,
             ..Default::default()
-        };
-        let request = GroupManagementRequestProto { rpc_request: Some(rpc_request), op: Some(op) };
-        let reply = self.client.clone().group_management(Request::new(request)).await;
-        let reply = reply.map_err(|status| {
-            Exception::from_status(&status).unwrap_or_else(|| {
-                Exception::io(format!("admin request failed: {}", status.message()))
-            })
-        })?;
-        let reply = reply.into_inner();
-        match Exception::from_reply(&reply) {
-            Some(exception) => Err(exception),
-            None => Ok(()),
         }
     }
+}
+
+fn outcome(reply: Result<tonic::Response<RaftClientReplyProto>, Status>) -> Result<(), Exception> {
+    let reply = reply.map_err(|status| {
+        Exception::from_status(&status)
+            .unwrap_or_else(|| Exception::io(format!("admin request failed: {}", status.message())))
+    })?;
+    Exception::from_reply(reply.get_ref()).map_or(Ok(()), Err)
 }

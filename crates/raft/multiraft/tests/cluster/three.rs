@@ -460,6 +460,29 @@ async fn leadership_is_handed_to_the_member_of_highest_priority() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_keeps_its_majority_while_all_members_move_to_other_addresses_in_turn() {
+    let root = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
+    let expected = messages("m", 0..3);
+    for (at, message) in expected.iter().enumerate() {
+        let node = &mut cluster.nodes[at];
+        node.raft.shutdown().await;
+        // The former port stays taken, so that the node cannot get it again.
+        let former = std::net::TcpListener::bind(node.address);
+        node.address.set_port(0);
+        node.start_again().await;
+        drop(former);
+        while !node.raft.info(GROUP).unwrap().peers.contains(&node.peer(0)) {
+            let _ = node.raft.announce_address(GROUP, &node.peer(0)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cluster.write(message).await;
+        cluster.agree(&expected[..=at]).await;
+    }
+    cluster.stop().await;
+}
+
 /// That member cannot do a leader's work from now on.
 fn make_unfit(node: &Node) {
     let raft = node.raft.clone();
