@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import time
 from collections.abc import Callable
 
 from tests.simulation.clients.file_system import Listing, Refused, logged_request, require
@@ -62,9 +63,15 @@ class Hdfs:
         self.close(file, path, content)
 
     def close(self, file: HdfsWriter, path: str, content: bytes) -> None:
-        """An hsync of the content comes first."""
+        """An hsync of the content comes first. The last gateway that is stopped closes the file with any part of it."""
+        began = time.monotonic()
         with logged_request(self.run, f"hdfs close {path}", self.run.latency.after_another_write(self.seconds)):
-            file.close(content)
+            try:
+                file.close(content)
+            except Refused as refusal:
+                if refusal.kind == "LeaseExpired" and self.run.latency.is_outage(began):
+                    raise Failed(str(refusal)) from None
+                raise
 
     def truncate(self, path: str, length: int) -> None:
         self.call("truncate", {1: path, 2: length, 3: self.name})
