@@ -1,5 +1,6 @@
 """The oracle rejects what is wrong, and the generator keeps its promises. No cluster runs here."""
 
+import concurrent.futures
 import contextlib
 import dataclasses
 import time
@@ -9,7 +10,7 @@ import pytest
 from tests.simulation import catalog
 from tests.simulation.layouts import LAYOUTS
 from tests.simulation.oracle.history import History
-from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency
+from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency, note_timeout
 from tests.simulation.oracle.synced import Bounds, SyncedFile
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.plan import REAL_TIME, Plan, Scope, generate
@@ -70,6 +71,19 @@ def test_a_partition_excuses_only_a_timeout():
     latency.judge("PUT", time.monotonic() - 60, 1, Failed())
     with pytest.raises(Violation, match="fails"):
         latency.judge("PUT", time.monotonic() - 2, 1, Failed())
+
+
+def test_a_client_that_goes_on_after_its_timeout_is_excused_only_by_a_power_cut_of_a_gateway():
+    def request() -> None:
+        latency, now = Latency(), time.monotonic()
+        note_timeout()
+        with pytest.raises(Violation, match="stalls"):
+            latency.judge("hsync", now - 60, 1, None)
+        latency.gateway_cuts.append(now - 59)
+        latency.judge("hsync", now - 60, 1, None)
+
+    with concurrent.futures.ThreadPoolExecutor() as own_thread:
+        own_thread.submit(request).result()
 
 
 def test_a_power_cut_of_a_gateway_excuses_only_the_timeout_of_an_earlier_request():

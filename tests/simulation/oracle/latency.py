@@ -24,6 +24,14 @@ Kind = Literal["procedure", "exit", "hang", "pause", "power", "network", "addres
 Limit = float | Callable[[float], float]
 
 
+_this_thread = threading.local()
+
+
+def note_timeout() -> None:
+    """For a client that goes on after its own timeout, as Hadoop's does."""
+    _this_thread.timed_out = time.monotonic()
+
+
 @dataclass
 class Disturbance:
     """A fault or a procedure."""
@@ -113,6 +121,9 @@ class Latency:
             raise Violation("time: a request fails", f"{what} after {now - began:.2f} s, during {during}: {failure}")
         if failure and "TimeoutError" in str(failure) and any(began <= cut for cut in self.gateway_cuts):
             return
+        timed_out: float = getattr(_this_thread, "timed_out", -math.inf)
+        if any(began <= cut <= timed_out for cut in self.gateway_cuts):
+            began, met = timed_out, self.since(timed_out)
         # The other disturbances delay the request beyond the end of an outage, but do not prolong that.
         outages = met if self._lacks_spare(began) else [it for it in met if it.stall == OUTAGE]
         stalls = [it.stall * (writes if it.kind == "disk" or it.only_delays else 1) for it in met if it not in outages]

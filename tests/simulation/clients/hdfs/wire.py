@@ -5,6 +5,8 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+from tests.simulation.oracle.latency import note_timeout
+
 # A value is a number, a string, bytes, a message, a list of these, or `None` for an absent field.
 Fields = dict[int, Any]
 Address = tuple[str, int]
@@ -81,7 +83,12 @@ class Connection:
         self.socket.sendall(data)
 
     def read(self, count: int) -> bytes:
-        if len(data := self.stream.read(count)) < count:
+        try:
+            data = self.stream.read(count)
+        except TimeoutError:
+            note_timeout()
+            raise
+        if len(data) < count:
             raise ConnectionError("the gateway has closed the connection")
         return data
 
