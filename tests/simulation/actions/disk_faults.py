@@ -40,7 +40,8 @@ class Disks(Fault):
     @action()
     def slow_down(self, choice: random.Random) -> None:
         (disk, names), seconds = self.choose_disk(choice), choice.choice([0.03, 0.15, 0.6, 3])
-        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk"):
+        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk") as slowness:
+            slowness.per_write = SLOW_DISK_SECONDS
             disk.slow(seconds)
             self.hold(names if seconds >= SLOW_STORAGE_SECONDS else [], duration(choice), DISK_NOTICE_SECONDS)
             disk.heal()

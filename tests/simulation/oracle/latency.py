@@ -52,6 +52,8 @@ class Disturbance:
     only_delays: bool = False
     # Whether `status` probes what it breaks.
     is_observable: bool = True
+    # By how many seconds it may delay each further write of a request that consists of several.
+    per_write: float = 0
 
     @property
     def recovered(self) -> float:
@@ -92,7 +94,11 @@ class Latency:
 
     def after_another_write(self, limit: Limit) -> Limit:
         """For a request that consists of two writes in a row."""
-        return lambda began: (limit(began) if callable(limit) else limit) + self.slowness(began)
+
+        def seconds(began: float) -> float:
+            return (limit(began) if callable(limit) else limit) + self.slowness(began) + sum(it.per_write for it in self.since(began))
+
+        return seconds
 
     def is_outage(self, began: float) -> bool:
         return any(it.stall == OUTAGE for it in self.since(began)) or self._lacks_spare(began)
