@@ -28,6 +28,7 @@ pub async fn close_abandoned(
     let round = async |now: Now| {
         let tables = context.tables.current.get();
         tables.renewals.lead(context.raft.term(), now.latest_ms());
+        tables.renewals.note_doubt(now.latest_ms(), now.doubt_ms());
         let now = now.earliest_ms();
         if !tables.renewals.is_search_due(now) {
             return Ok(0);

@@ -161,6 +161,25 @@ fn a_lease_from_a_clock_that_was_ahead_counts_from_the_correction() {
 }
 
 #[test]
+fn a_jump_that_leaves_a_doubt_neither_ends_a_lease_nor_prolongs_a_later_one() {
+    let mut om = Om::with_hsync(TREE);
+    let (limit, jump) = (om.rules.lease_soft_limit_ms, om.rules.lease_soft_limit_ms / 2);
+    let may_recover_at = |om: &mut Om, file: &str, now: u64| {
+        om.now = now - 1;
+        assert_eq!(om.rejected(keys::recover(file, false)).0, Status::KeyUnderLeaseSoftLimitPeriod);
+        om.now = now;
+        om.ok(keys::recover(file, false));
+    };
+    om.ok(create_leased("before"));
+    (om.now, om.doubt_ms) = (om.now + jump, jump);
+    om.cache.renewals.note_doubt(om.now, om.doubt_ms);
+    om.ok(create_leased("after"));
+    let end = om.now + limit;
+    may_recover_at(&mut om, "before", end);
+    may_recover_at(&mut om, "after", end);
+}
+
+#[test]
 fn after_an_om_restore_renewals_keep_only_the_files_that_are_still_written() {
     let mut om = Om::with_hsync(TREE);
     let [_, flushed, grown] = ["closed", "flushed", "grown"]

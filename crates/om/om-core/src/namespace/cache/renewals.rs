@@ -11,6 +11,8 @@ const CLIENTS_MAX: usize = 1 << 20;
 const SEARCH_INTERVAL_MS_MAX: u64 = 300_000;
 /// A time that is further in the future comes from a clock that was ahead.
 const SKEW_MS_MAX: u64 = 30_000;
+/// A doubt that grows by more between two readings comes from a jump of the clock.
+const DRIFT_MS_MAX: u64 = 1_000;
 
 /// All times are milliseconds since 1970. Apply must not read them.
 #[derive(Default)]
@@ -22,6 +24,10 @@ struct State {
     since: u64,
     /// The latest time that the leader has seen since then.
     latest: u64,
+    /// The doubt about the time at the last reading.
+    doubt_ms: u64,
+    /// The latest time of the first reading since the doubt has last grown.
+    jumped_to: u64,
     next_search: u64,
     by_client: FxHashMap<[u8; 16], u64>,
 }
@@ -39,6 +45,17 @@ impl Renewals {
             *state = State { term, since: now, ..State::default() };
         }
         state.latest = state.latest.max(now);
+    }
+
+    /// Notes a reading of the clock, whose earliest time is `doubt_ms` before `now`. Returns the time since which `now` has
+    /// advanced without a jump that left a doubt.
+    pub fn note_doubt(&self, now: u64, doubt_ms: u64) -> u64 {
+        let mut state = self.0.lock();
+        if doubt_ms > state.doubt_ms.saturating_add(DRIFT_MS_MAX) {
+            state.jumped_to = now;
+        }
+        state.doubt_ms = doubt_ms;
+        state.jumped_to
     }
 
     /// Counts all leases from `now`, after a time in which no client could renew one.

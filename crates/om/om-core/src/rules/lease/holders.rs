@@ -37,8 +37,10 @@ pub(crate) fn may_take_over(
     }
     // A jump of the clock must neither end a lease from before it, nor prolong one from after it.
     let renewed = last_renewal(ns, open, caller.now)?;
-    let now = if renewed > caller.earliest() { caller.now } else { caller.earliest() };
-    Ok(renewed.saturating_add(caller.rules.lease_soft_limit_ms) <= now)
+    let has_ended =
+        |since: u64, now: u64| since.saturating_add(caller.rules.lease_soft_limit_ms) <= now;
+    let steady_since = ns.cache().renewals.note_doubt(caller.now, caller.doubt_ms);
+    Ok(has_ended(renewed, caller.earliest()) || has_ended(renewed.max(steady_since), caller.now))
 }
 
 /// Whether a gateway writes the file as this client. It checks quotas by reporting lengths before it acknowledges data.
