@@ -173,15 +173,14 @@ impl RaftHandle {
 
     /// Waits on the leader until a read of its tables is linearizable.
     pub async fn await_readable(&self, lease: ReadLease) -> Result<(), RpcError> {
+        // No pause costs a sole OM its leadership, and it must serve reads while a barrier would wait for its disk.
+        let may_rely_on_lease =
+            matches!(lease, ReadLease::Accepted) || !self.server.has_other_voters(self.group);
+        if may_rely_on_lease && self.server.can_read_locally(self.group) {
+            return Ok(());
+        }
         // The barriers are boxed, to keep the future of other reads small.
         let read = match lease {
-            ReadLease::Accepted if self.server.can_read_locally(self.group) => return Ok(()),
-            // A barrier would wait for the disk, and a sole OM must serve reads meanwhile.
-            ReadLease::Declined
-                if self.check_disks().is_err() && self.server.can_read_locally(self.group) =>
-            {
-                return Ok(());
-            }
             ReadLease::Accepted => Box::pin(self.server.read_barrier(self.group)).await,
             ReadLease::Declined => {
                 Box::pin(self.server.read_barrier_without_lease(self.group)).await
