@@ -10,6 +10,7 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 
 from tests.simulation.catalog import Feature, action
+from tests.simulation.clients.admin import open_keys
 from tests.simulation.clients.object_store import PIECES, ObjectStore, parse, text, xml
 from tests.simulation.clients.shell import local_file, shell
 from tests.simulation.oracle.ending import POLL_SECONDS, REPAIR_SECONDS_MAX
@@ -300,7 +301,7 @@ class Objects(Feature):
             self.write(keys[NAMES[0]], self.sizes.near(100_000))
             self.read_replicas(bucket)
         if not self.run.latency.since(-math.inf):
-            left = [it for it in self.site.admin.query("om", "list-open-files", "--json")["openKeys"] if it["keyInfo"]["bucketName"] in self.buckets]
+            left = [it for bucket in self.buckets for it in open_keys(self.site, f"/s3v/{bucket}")]
             if len(left) > self.uploads.total():
                 raise Violation("space: an aborted write stays open", left)
 

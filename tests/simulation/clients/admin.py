@@ -44,6 +44,11 @@ def query(site: Site, *words: object) -> Any:
     return None if done.returncode else json.loads(done.stdout)
 
 
+def open_keys(site: Site, bucket: str) -> list[Json]:
+    """Without the path of a bucket, the command lists only those of buckets with directories."""
+    return list(site.admin.query("om", "list-open-files", "--json", "--prefix", bucket)["openKeys"])
+
+
 def feature_level(site: Site, om: str) -> int | None:
     """That at which an OM writes, or `None` if it does not lead."""
     request = urllib.request.Request(f"http://{site.http_address(om)}/jmx?qry=Hadoop:name=OzoneManagerInfo,*")

@@ -6,9 +6,11 @@ little to close by themselves, and shortens the expiry of open keys and of the o
 
 import collections
 import contextlib
+import json
 import shutil
 import time
 
+from tests.simulation.clients.admin import open_keys
 from tests.simulation.clients.shell import local_file
 from tests.simulation.oracle.latency import OUTAGE
 from tests.simulation.outcomes import Violation
@@ -47,12 +49,21 @@ def block_bytes(site: Site, name: str, pack_slack: int = 0) -> collections.Count
     return held
 
 
+def has_open_keys(run: Run) -> bool:
+    for volume in json.loads(run.ozone("sh", "volume", "list", "--all")):
+        for bucket in json.loads(run.ozone("sh", "bucket", "list", "--all", volume["name"])):
+            if not bucket.get("sourceBucket") and open_keys(run.site, f"/{volume['name']}/{bucket['name']}"):
+                return True
+    # Those of deleted buckets.
+    return bool(open_keys(run.site, "/"))
+
+
 def shorten_expiry(run: Run) -> None:
     site = run.site
     converts = any(step.action.endswith(".convert") for step in run.plan.steps) or "erasure-coding" in run.features
     # The blocks that a merge of appends has replaced wait like those of a conversion.
     may_merge = "ozone.fs.hsync.enabled" in site.settings
-    if run.roll_backs or site.admin.query("om", "list-open-files", "--json")["openKeys"] or converts or may_merge:
+    if run.roll_backs or converts or may_merge or has_open_keys(run):
         with run.disturbance("restart with a short expiry", OUTAGE):
             site.down(*(oms := [name for name in site.oms if name in site.processes]))
             site.configure_all(SHORT_EXPIRY)
