@@ -312,9 +312,12 @@ impl Core {
     }
 
     fn first_election_delay(&self) -> Option<Millis> {
-        self.settings
-            .first_election_delay
-            .filter(|_| self.settings.pre_vote && !self.met_leader && self.is_preferred())
+        let delay = self.settings.first_election_delay;
+        let delay = delay.filter(|_| self.settings.pre_vote && !self.met_leader)?;
+        // A group of two has had no majority without this member, and its former leader campaigns only after its rest.
+        let has_returned =
+            self.log.last().is_some() && self.conf().other_voters(&self.settings.id).len() == 1;
+        (self.is_preferred() || has_returned).then_some(delay)
     }
 
     // ---- voting -------------------------------------------------------------------------------

@@ -34,8 +34,8 @@ pub struct Settings {
     /// pacing.
     pub pace: Millis,
     /// The election timeout of the preferred leader (highest priority, then lowest id) until it has
-    /// seen a leader, so that a new or restarted group is ready soon. Pre-vote makes the repeated
-    /// campaigns safe. `None` uses the normal timeout.
+    /// seen a leader, so that a new or restarted group is ready soon. It also applies to a restarted member
+    /// of a group of two. Pre-vote makes the repeated campaigns safe. `None` uses the normal timeout.
     pub first_election_delay: Option<Millis>,
     /// An append request without a reply for this long has failed: its streams are reset.
     pub request_timeout: Millis,

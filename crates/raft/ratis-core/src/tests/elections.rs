@@ -264,6 +264,18 @@ fn the_first_election_of_a_new_group_does_not_wait() {
     assert!(start(vec![peer("a", 0), peer("b", 1)]).deadline() >= 5_000);
 }
 
+#[test]
+fn a_member_that_returns_to_a_group_of_two_campaigns_at_once() {
+    let settings = Settings::new(PeerId::from("a"), Bytes::from_static(b"group"), 1);
+    let restart = |ranked: Vec<RaftPeerProto>| {
+        let configuration = conf_entry(None, ranked);
+        let recovered = Recovered { configuration, terms: vec![(1, 1)], ..Recovered::default() };
+        Core::new(settings.clone(), recovered, 0)
+    };
+    assert_eq!(restart(vec![peer("a", 0), peer("b", 1)]).deadline(), 50);
+    assert!(restart(vec![peer("a", 0), peer("b", 1), peer("c", 0)]).deadline() >= 5_000);
+}
+
 /// Grants each pre-vote at once, and the votes after `sync` milliseconds. Returns the number of elections that the member needs.
 fn elections_until_it_leads(a: &mut Member, sync: u64) -> u32 {
     for elections in 1..10 {
