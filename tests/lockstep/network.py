@@ -27,7 +27,9 @@ class VirtualNetwork(hosts.Network):
         self._silent: set[str] = set()
         self._cuts: set[tuple[str, str]] = set()
         self._paused_since: dict[str, float] = {}
-        self._round_trip = 0.0
+        self._round_trip, self._varying_share = 0.0, 0.0
+        # Latency in seconds and bytes per second, by sender and receiver.
+        self._speeds: dict[tuple[str, str], tuple[float, int]] = {}
 
     def _id(self, name: str) -> str:
         return command("machine-of", self._holders[name].pid)
@@ -54,12 +56,15 @@ class VirtualNetwork(hosts.Network):
     def set_speed(self, name: str, latency_seconds: float = LATENCY_SECONDS, bytes_per_second: int = BYTES_PER_SECOND) -> None:
         """Of each connection from and to a machine, in each direction."""
         for other in self._holders:
-            for ends in ((name, other), (other, name)):
-                command("link", *map(self._id, ends), "speed", nanoseconds(latency_seconds), bytes_per_second)
+            self._speeds |= dict.fromkeys([(name, other), (other, name)], (latency_seconds, bytes_per_second))
+        self._update_links()
 
-    def set_round_trip(self, seconds: float) -> None:
-        """Adds this to the round trip between all machines but the clients', also those that are added later."""
-        self._round_trip = seconds
+    def set_round_trip(self, seconds: float, jitter: float = 0) -> None:
+        """Adds this to the round trip between all machines but the clients', also those that are added later.
+
+        Each transmission deviates from its half by up to the fraction `jitter`, which is at most 0.5.
+        """
+        self._round_trip, self._varying_share = seconds, 2 * jitter
         self._update_links()
 
     def _update_links(self) -> None:
@@ -69,7 +74,10 @@ class VirtualNetwork(hosts.Network):
                 is_silent = {sender, receiver} & {*self._silent, *self._paused_since} or (sender, receiver) in self._cuts
                 loss = "silent" if is_silent else "unreachable" if {sender, receiver} & self._disconnected else "none"
                 command("link", ids[sender], ids[receiver], "loss", loss)
-                command("link", ids[sender], ids[receiver], "delay", 0 if hosts.CLIENT in (sender, receiver) else nanoseconds(self._round_trip / 2))
+                one_way = 0 if hosts.CLIENT in (sender, receiver) else self._round_trip / 2
+                latency, rate = self._speeds.get((sender, receiver), (LATENCY_SECONDS, BYTES_PER_SECOND))
+                command("link", ids[sender], ids[receiver], "delay", nanoseconds(one_way * (1 - self._varying_share)))
+                command("link", ids[sender], ids[receiver], "speed", nanoseconds(latency + one_way * self._varying_share), rate)
 
     def set_cores(self, name: str, count: int) -> None:
         """What programs see from their next start on. The default is 2."""

@@ -24,6 +24,8 @@ AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
 # ozone.scm.datanode.pipeline.limit.
 PIPELINES_PER_DATANODE = 2
 ROUND_TRIPS_SECONDS = (0.002, 0.005, 0.01)
+# Of each transmission, as a fraction of its mean delay.
+JITTER = 0.25
 
 
 class Links(Fault):
@@ -154,4 +156,4 @@ class Distance(Feature):
     NAME, CHANCE, EXCLUDES = "distance", 0.2, (REAL_TIME,)
 
     def configure(self) -> None:
-        self.site.network.set_round_trip(random.Random(f"{self.run.plan.schedule} {self.NAME}").choice(ROUND_TRIPS_SECONDS))
+        self.site.network.set_round_trip(random.Random(f"{self.run.plan.schedule} {self.NAME}").choice(ROUND_TRIPS_SECONDS), JITTER)
