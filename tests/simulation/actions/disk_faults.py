@@ -54,12 +54,22 @@ class Disks(Fault):
         with self.slow_storage(SLOW_STORAGE_SECONDS) as stall:
             time.sleep(choice.uniform(0, 5))
             with self.hitting("crash", crashed) as crash:
-                crash.recovery += SYNCS_PER_START_MAX * SLOW_STORAGE_SECONDS
                 self.site.crash(*crashed)
                 time.sleep(choice.uniform(0, 10))
                 self.start_again(crashed, choice)
+                crash.recovery += self.await_start(crashed, SYNCS_PER_START_MAX * SLOW_STORAGE_SECONDS)
             # A request that still waits then is too late.
             time.sleep(crash.recovery + stall + 2 * UNDISTURBED_SECONDS_MAX)
+
+    def await_start(self, names: list[str], seconds: float) -> float:
+        """A daemon is away until it is ready. Waits for that at most `seconds`, and returns how many of them are left."""
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0:
+            with contextlib.suppress(RuntimeError):
+                if all(self.site.readiness(name)["ready"] for name in names):
+                    break
+            time.sleep(min(left, 1))
+        return end - time.monotonic()
 
     @contextlib.contextmanager
     def slow_storage(self, sync_seconds: float) -> Iterator[float]:
