@@ -8,6 +8,9 @@
 //! | is missing on that replica | the others can decode it |
 //! | is an orphan, left by a failed write | they cannot, and a *witness* lacks it: a replica that is healthy and has had blocks |
 //! | is undecodable for now | they cannot, and no witness lacks it |
+//!
+//! An empty replica is no witness, since it may stand in for a lost one. So the orphan of a container's first write counts as
+//! undecodable until the OM has it deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +38,7 @@ const PAGE_BLOCKS: u32 = 1_000;
 struct Source<'a> {
     replica: &'a Replica,
     is_witness: bool,
+    has_had_blocks: bool,
     /// Whether this source is the replica that is being repaired.
     is_own: bool,
     /// Blocks that were written for another replica index, and are sources for that one.
@@ -73,6 +77,8 @@ pub(super) struct Holders {
     /// for it. The next field is the equivalent for the replica being repaired.
     is_denied_by_peer: bool,
     is_denied_by_own: bool,
+    /// Whether a replica that should have cells of the block has never had any block.
+    is_missed_by_empty: bool,
 }
 
 impl Holders {
@@ -142,7 +148,7 @@ impl<'a> Sources<'a> {
             && has_had_blocks
             && foreign.is_empty()
             && !matches!(task.state_of(replica).await?, Some(State::Unhealthy | State::Recovering));
-        self.sources.push(Source { replica, is_witness, is_own, foreign });
+        self.sources.push(Source { replica, is_witness, has_had_blocks, is_own, foreign });
         if is_own {
             self.own = Some(own);
         }
@@ -279,6 +285,9 @@ impl<'a> Sources<'a> {
             is_gone: length == 0 && failed.is_empty() && self.failure.is_none(),
             is_denied_by_peer: is_denied(false),
             is_denied_by_own: is_denied(true),
+            is_missed_by_empty: lacking
+                .iter()
+                .any(|it| !it.has_had_blocks && has_cells(it.replica.index)),
         };
         for (replica, error) in failed {
             if matches!(error, BlockError::Unreachable { .. }) {
@@ -296,6 +305,8 @@ impl<'a> Sources<'a> {
         let is_orphan = holders.is_gone || holders.is_denied_by_peer;
         if is_orphan {
             tracing::info!(%block, %cause, "skipped an orphan block");
+        } else if holders.are_too_few && holders.is_missed_by_empty {
+            tracing::warn!(%block, %cause, "failed to decode a block; the replicas that lack it are empty, as after a failed first write");
         } else {
             tracing::error!(%block, %cause, "failed to decode a block");
         }
