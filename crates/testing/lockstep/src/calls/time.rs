@@ -47,6 +47,12 @@ pub fn is_spinning() -> bool {
     world.clock_readings > READINGS_PER_TURN_MAX
 }
 
+/// Takes back the reading for a line of output, so that a replay with more verbose logs keeps its schedule.
+pub fn excuse_timestamp() {
+    let mut world = world();
+    world.clock_readings = world.clock_readings.saturating_sub(1);
+}
+
 pub fn read(clock: libc::clockid_t) -> Nanos {
     Clock::from_id(clock).map_or(0, |clock| world().read_clock(clock))
 }

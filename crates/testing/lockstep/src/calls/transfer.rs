@@ -120,6 +120,7 @@ pub fn write(call: &Call) -> Outcome {
         _ => call.forward(),
     }?;
     if matches!(call.fd(), STDOUT_FILENO | STDERR_FILENO) {
+        time::excuse_timestamp();
         breakpoints::count(
             |event| matches!(event, Event::Output(text) if String::from_utf8_lossy(&parts.concat()).contains(text)),
         );
