@@ -226,10 +226,7 @@ impl ContainerStore {
     ) -> Result<Arc<Container>, StoreError> {
         let (container, reserved_now) = self.reserve(id, new)?;
         if !reserved_now && container.is_on_disk() {
-            return Err(StoreError::new(
-                Code::ContainerExists,
-                format!("Container already exists with container Id {id}"),
-            ));
+            return Err(StoreError::exists(id));
         }
         self.ensure_on_disk(&container)?;
         Ok(container)

@@ -39,6 +39,11 @@ impl StoreError {
     pub fn malformed(message: impl Into<String>) -> Self {
         Self::new(Code::MalformedRequest, message)
     }
+
+    /// This datanode already has a replica of the container.
+    pub(crate) fn exists(id: hdds_types::ContainerId) -> Self {
+        Self::new(Code::ContainerExists, format!("Container already exists with container Id {id}"))
+    }
 }
 
 impl From<DbError> for StoreError {

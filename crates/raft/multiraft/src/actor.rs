@@ -96,8 +96,6 @@ pub(crate) struct Actor {
     pub serial: u64,
     /// The first log index that was last reported to the core.
     pub log_start: u64,
-    /// The reason why the group has stopped on this node; `None` while it runs.
-    pub broken: Option<String>,
     pub changed: bool,
     /// A disk of the group completes no writes.
     pub stalled: bool,
@@ -142,7 +140,6 @@ impl Actor {
             owed: FxHashMap::default(),
             serial: 0,
             log_start,
-            broken: None,
             changed: true,
             stalled: false,
         }
@@ -223,7 +220,7 @@ impl Actor {
 
     /// Executes the core's effects, evicts cached entries and schedules the next tick.
     fn settle(&mut self) {
-        if self.broken.is_some() {
+        if self.has_stopped() {
             self.group.deadline.store(Millis::MAX, Ordering::Relaxed);
             return;
         }
@@ -241,7 +238,7 @@ impl Actor {
     }
 
     fn handle(&mut self, event: Event) {
-        if self.broken.is_some() {
+        if self.has_stopped() {
             return self.reject(event);
         }
         let now = self.now();
@@ -423,29 +420,32 @@ impl Actor {
 
     /// Stops the group on this node after a fatal error. The other members can elect a new leader.
     pub fn break_down(&mut self, reason: String) {
-        if self.broken.is_some() {
+        if self.has_stopped() {
             return;
         }
         tracing::error!(group = %self.group.id, reason, "raft group failed on this node. SCM replaces a failed pipeline; an OM or SCM must be restarted once the cause is fixed");
-        self.stop_here(reason);
-        self.group.machine.failed(self.broken.as_deref().unwrap_or_default());
+        self.stop_here(&reason);
+        self.group.machine.failed(&reason);
         self.fail_all_waiters();
     }
 
     /// Stops the group on this node because this node was removed from its configuration.
     pub fn leave(&mut self) {
-        if self.broken.is_some() {
+        if self.has_stopped() {
             return;
         }
         tracing::info!(group = %self.group.id, "this node was removed from the raft group");
-        self.stop_here("this node was removed from the group".to_owned());
+        self.stop_here("this node was removed from the group");
         self.group.machine.left();
         self.fail_all_waiters();
     }
 
-    fn stop_here(&mut self, reason: String) {
-        self.group.stopped.get_or_init(|| reason.clone());
-        self.broken = Some(reason);
+    pub fn has_stopped(&self) -> bool {
+        self.group.stopped.get().is_some()
+    }
+
+    fn stop_here(&self, reason: &str) {
+        self.group.stopped.get_or_init(|| reason.to_owned());
         self.group.lease.publish(0);
         let term = self.group.leadership.borrow().term;
         let stopped = crate::types::Leadership {
@@ -462,7 +462,7 @@ impl Actor {
         self.links.keep(&[]);
         // Committed entries are still applied, and their clients get replies.
         let (drained, wait) = oneshot::channel();
-        let snapshot = done.is_some() && self.broken.is_none();
+        let snapshot = done.is_some() && !self.has_stopped();
         self.applier.push(Job::Stop { snapshot, done: drained });
         // An error means that the applier died; there is nothing more to wait for.
         let _ = wait.await;

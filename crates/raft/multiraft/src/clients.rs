@@ -190,7 +190,7 @@ impl Actor {
     }
 
     pub fn gone(&self) -> RaftError {
-        match &self.broken {
+        match self.group.stopped.get() {
             Some(message) => RaftError::Log { group: self.group.id, message: message.clone() },
             None => RaftError::AlreadyClosed(self.group.id),
         }

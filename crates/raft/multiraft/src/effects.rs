@@ -13,7 +13,7 @@ impl Actor {
     /// Carries out the core's effects, until none are left or one must wait for the disk.
     pub fn carry_out(&mut self) {
         loop {
-            if self.broken.is_none() {
+            if !self.has_stopped() {
                 self.group.lease.publish(self.core.lease());
             }
             self.deferred.extend(self.core.take_effects());

@@ -87,7 +87,7 @@ impl ContainerStore {
         let descriptor = incoming.unpack(archive)?;
         let placing = self.placing_lock(id);
         let _placing = placing.as_ref().map(|lock| lock.lock());
-        let is_absent = || self.get(id).map_or(Ok(()), |_| Err(exists(id)));
+        let is_absent = || self.get(id).map_or(Ok(()), |_| Err(StoreError::exists(id)));
         is_absent()?;
         let container = incoming.put_in_place(descriptor)?;
         let settled = self
@@ -127,7 +127,7 @@ impl ContainerStore {
 
     fn expect_copy(&self, id: ContainerId, bytes: u64) -> Result<IncomingReplica<'_>, StoreError> {
         if self.get(id).is_some() || !self.begin_arrival(id) {
-            return Err(exists(id));
+            return Err(StoreError::exists(id));
         }
         let volume =
             volume::choose(self.volumes(), volume::Size::Known(bytes)).inspect_err(|_| {
@@ -202,7 +202,7 @@ impl ContainerStore {
         let served = self.containers.write().entry(id).or_insert_with(|| container.clone()).clone();
         if !Arc::ptr_eq(&served, container) {
             self.witness.removed(id, Durability::Logged)?;
-            return Err(exists(id));
+            return Err(StoreError::exists(id));
         }
         container.volume().space.add_imported(container.bytes_used().cast_signed());
         Ok(())
@@ -476,11 +476,6 @@ impl IncomingReplica<'_> {
         let volume = self.volume.clone();
         Ok(Arc::new(Container::new(volume, to, descriptor, form, Presence::OnDisk)))
     }
-}
-
-fn exists(id: ContainerId) -> StoreError {
-    let message = format!("Container already exists with container Id {id}");
-    StoreError::new(Code::ContainerExists, message)
 }
 
 fn check_length(name: &str, bytes: u64, size: u64) -> io::Result<()> {
