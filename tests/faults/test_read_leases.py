@@ -7,11 +7,12 @@ import pytest
 
 from tests.harness.cluster import SERVICE
 from tests.harness.clusters import Clusters
-from tests.harness.deployed import deployed, machine_of
+from tests.harness.deployed import S3_PORT, deployed, machine_of
 
 pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 ELECTION_SECONDS = 5
+GATEWAY_HEARTBEAT_SECONDS = 5
 
 
 @pytest.mark.parametrize("settings", [{}, {"ozone.om.ha.raft.server.read.leader.lease.enabled": False}], ids=["defaults", "without leases"])
@@ -27,3 +28,21 @@ def test_a_paused_leader_serves_no_stale_read(clusters: Clusters, settings: dict
     cluster.network.resume(machine_of(leader), was_suspended=False)
     done = cluster.admin.attempt(*read)
     assert done.returncode or json.loads(done.stdout)["quotaInNamespace"] == 2
+
+
+def test_a_gateway_that_is_paused_with_the_leader_serves_no_stale_read(clusters: Clusters) -> None:
+    cluster = deployed(clusters, {"ozonide.s3.embedded": True}).start_with_objects(secure=False)
+    cluster.add_gateway(secure=False)
+    objects, leader = cluster.objects, cluster.leader("ozoneManagers")
+    elsewhere, beside_leader = objects.s3_address, f"{cluster.host(leader)}:{S3_PORT}"
+    time.sleep(GATEWAY_HEARTBEAT_SECONDS)
+    objects.s3("PUT", "/key", b"old")
+    objects.s3_address = beside_leader
+    assert objects.s3("GET", "/key") == b"old"
+    cluster.network.pause(machine_of(leader))
+    time.sleep(ELECTION_SECONDS)
+    objects.s3_address = elsewhere
+    objects.s3("PUT", "/key", b"new")
+    cluster.network.resume(machine_of(leader), was_suspended=False)
+    objects.s3_address = beside_leader
+    assert objects.s3("GET", "/key") == b"new"

@@ -50,6 +50,7 @@ impl Heartbeats {
         let unsupported = if is_routed_to { HEARTBEAT_INTERVAL } else { UNSUPPORTED_INTERVAL };
         let mut gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
         gateway.advertisement = advertisement;
+        cluster_clock::machine_id().clone_into(&mut gateway.machine);
         gateway.unenforced_settings = UNENFORCED_SETTINGS.get().cloned().unwrap_or_default();
         if let Some(running) = ozone_daemon::release::Release::running() {
             let release = gateway.release.get_or_insert_default();

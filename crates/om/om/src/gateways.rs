@@ -95,6 +95,7 @@ impl Service {
             self.guards.note(&gateway, self.tables.agreed().level).await;
             self.gateways.record(gateway, Instant::now());
             response.members = self.membership.voters();
+            cluster_clock::machine_id().clone_into(&mut response.machine);
             sender.epoch = self.history.epoch().ok();
         }
         Ok([response.encode_to_vec(), sender.encode_to_vec()].concat().into())

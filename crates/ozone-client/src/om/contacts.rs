@@ -3,6 +3,8 @@
 //! The pause of a virtual machine stops all its clocks, so only the client can tell how much time has passed. The other members wait
 //! for a second before they replace a silent leader. No such pause fits between two requests that follow each other more closely, and
 //! any other request makes the leader confirm its leadership.
+//!
+//! A gateway on the leader's machine is paused with it, and may have requests from outside waiting. So it never accepts the lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,14 +20,22 @@ const GAP_MAX: Duration = Duration::from_millis(300);
 /// `OMRequest.readConsistencyHint`.
 const HINT_FIELD: u32 = 7;
 
-/// By node id, when the latest request was sent that this Ozone Manager has served.
+/// The Ozone Managers by node id.
 #[derive(Default)]
-pub(super) struct Contacts(Mutex<BTreeMap<String, Instant>>);
+pub(super) struct Contacts(Mutex<BTreeMap<String, Contact>>);
+
+#[derive(Default)]
+struct Contact {
+    /// When the latest request was sent that it has served.
+    served: Option<Instant>,
+    /// Whether it runs on the machine of this client. Only gateways learn that.
+    is_local: Option<bool>,
+}
 
 impl Contacts {
     /// Makes an encoded request decline the lease, unless `node` has served a recent one.
     pub fn guard(&self, node: &str, now: Instant, request: Bytes) -> Bytes {
-        if self.0.lock().get(node).is_some_and(|sent| now < *sent + GAP_MAX) {
+        if self.rules_out_pause(node, now) {
             return request;
         }
         // It is merged into the request's hint. Java Ozone reads it only for the consistency LOCAL_LEASE.
@@ -37,12 +47,25 @@ impl Contacts {
         request.into()
     }
 
+    fn rules_out_pause(&self, node: &str, now: Instant) -> bool {
+        let all = self.0.lock();
+        let Some(contact) = all.get(node) else { return false };
+        // If all members share this machine, a pause stops their elections too.
+        let pauses_unnoticed =
+            contact.is_local == Some(true) && all.values().any(|it| it.is_local == Some(false));
+        !pauses_unnoticed && contact.served.is_some_and(|sent| now < sent + GAP_MAX)
+    }
+
     pub fn note_served(&self, node: &str, sent: Instant) {
         let mut all = self.0.lock();
         match all.get_mut(node) {
-            Some(latest) => *latest = sent.max(*latest),
-            None => drop(all.insert(node.to_owned(), sent)),
+            Some(contact) => contact.served = contact.served.max(Some(sent)),
+            None => all.entry(node.to_owned()).or_default().served = Some(sent),
         }
+    }
+
+    pub fn note_machine(&self, node: &str, is_local: bool) {
+        self.0.lock().entry(node.to_owned()).or_default().is_local = Some(is_local);
     }
 }
 
@@ -71,5 +94,18 @@ mod tests {
         assert!(accepts("om1", GAP_MAX / 2));
         assert!(!accepts("om2", GAP_MAX / 2));
         assert!(!accepts("om1", GAP_MAX));
+    }
+
+    #[test]
+    fn a_gateway_declines_the_lease_of_its_own_machine_unless_all_members_run_there() {
+        let (contacts, now) = (Contacts::default(), Instant::now());
+        for node in ["om1", "om2"] {
+            contacts.note_served(node, now);
+            contacts.note_machine(node, true);
+        }
+        assert!(contacts.rules_out_pause("om1", now));
+        contacts.note_machine("om2", false);
+        assert!(!contacts.rules_out_pause("om1", now));
+        assert!(contacts.rules_out_pause("om2", now));
     }
 }

@@ -104,7 +104,10 @@ impl OmClient {
                 if let Some(epoch) = super::decode::<Sender>(response.clone())?.epoch {
                     self.inner.epochs.note(&target.node, epoch.number);
                 }
-                let members = super::decode::<gateways::Gateways>(response)?.members;
+                let gateways::Gateways { members, machine, .. } = super::decode(response)?;
+                if !machine.is_empty() && !gateway.machine.is_empty() {
+                    self.inner.contacts.note_machine(&target.node, machine == gateway.machine);
+                }
                 members.iter().for_each(|it| self.inner.members.learn(self.targets().len(), it));
                 Ok(())
             }

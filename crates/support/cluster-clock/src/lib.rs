@@ -20,6 +20,7 @@ mod uptimes;
 mod vote;
 
 pub use clock::ClusterClock;
+pub use machine::id as machine_id;
 pub use pause::{Pause, PauseDetector};
 pub use poll::{Peer, routes};
 
