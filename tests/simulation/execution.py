@@ -129,6 +129,8 @@ class Execution:
         violation = self.run.violation
         verdict = {"rule": violation.rule, "details": violation.details} if violation else {}
         if control.is_virtual():
+            if violation:
+                (RESULTS / "connections.txt").write_text(control.command("backlogs") + "\n")
             progress = control.progress()
             verdict |= {"seconds": progress.seconds, "digests": [progress.schedule, progress.traffic, digest.hexdigest()[:16]]}
         (RESULTS / "verdict.json").write_text(json.dumps(verdict | {"outcomes": self.outcomes, "known_cases": self.run.known_cases}))

@@ -20,6 +20,8 @@ use crate::world::{MachineId, Pid, World};
 pub const SYSTEM_CALL: i64 = 0x10c5;
 /// Above those that the kernel gives to file systems without a device.
 const FIRST_DISK_MINOR: u32 = 100_000;
+/// So many fit into the caller's buffer.
+const BACKLOGS_MAX: usize = 500;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -37,6 +39,14 @@ pub fn serve(call: &Call) -> Outcome {
 fn execute(call: &Call, words: &[&str]) -> Result<String> {
     match words {
         ["progress"] => return Ok(progress(&world())),
+        ["backlogs"] => {
+            return Ok(world()
+                .network
+                .backlogs()
+                .take(BACKLOGS_MAX)
+                .collect::<Vec<_>>()
+                .join("\n"));
+        }
         ["waits"] => return waits(&world()),
         ["machine-of", pid] => return Ok(machine_of(&world(), pid.parse()?)?.to_string()),
         ["processes-on", machine] => return Ok(processes_on(&world(), machine.parse()?)),

@@ -107,6 +107,21 @@ pub struct Network {
 }
 
 impl Network {
+    /// Describes each connection with bytes that have not arrived, or that its program has not read.
+    pub fn backlogs(&self) -> impl Iterator<Item = String> {
+        self.sockets.values().filter_map(|socket| {
+            let (local, remote) = (socket.local?, socket.remote?);
+            let (unsent, unread) = (socket.unsent_bytes, socket.unread.len());
+            let timeouts = socket.stall.map_or(0, |(_, attempts)| attempts);
+            let describe = || {
+                format!(
+                    "{local} to {remote}: {unsent} unsent, {unread} unread, {timeouts} timeouts"
+                )
+            };
+            (unsent + unread > 0 || timeouts > 0).then(describe)
+        })
+    }
+
     pub fn new(random: Random) -> Self {
         Self {
             now: 0,
