@@ -19,9 +19,12 @@ mod tests;
 mod window;
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 pub use self::accepted::Accepted;
@@ -35,6 +38,8 @@ const SUBFLOWS: usize = 8;
 /// A subflow carries this much of the stream before the next one takes over, so a series of small messages stays on one.
 const STRIPE_BYTES: u64 = 64 << 10;
 const SLICES_MAX: usize = 64;
+/// The keepalive of all connections once the peer has closed one of them.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// [`MAGIC`], and how many bytes the first connection has carried in this direction. It counts as the beginning of stripe 0.
 type Header = [u8; 16];
@@ -90,6 +95,7 @@ struct Stripes<S> {
     /// The bytes that the subflows have carried, with the headers.
     sent: u64,
     received: u64,
+    is_probing: bool,
 }
 
 #[derive(Debug)]
@@ -99,11 +105,13 @@ struct Subflow<S> {
     early: Option<u8>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Bond<S> {
+impl<S> Bond<S> {
     fn new(first: S) -> Self {
         Self { first, sent: 0, received: 0, stripes: None }
     }
+}
 
+impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> Bond<S> {
     /// Sends all further bytes on the subflows. `switch_at` is from the peer's header, if that was read.
     fn widen(&mut self, subflows: impl IntoIterator<Item = S>, switch_at: Option<u64>) {
         self.stripes = Some(Box::new(Stripes {
@@ -113,10 +121,39 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Bond<S> {
             switch_at,
             sent: 0,
             received: switch_at.map_or(0, |_| HEADER_BYTES),
+            is_probing: false,
         }));
     }
 
     fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.poll_due_bytes(cx, buffer)?.is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        let Some(stripes) = &mut self.stripes else { return Poll::Pending };
+        let due = match stripes.switch_at {
+            Some(offset) if offset > self.received => None,
+            _ => Some(place(stripes.received).0),
+        };
+        // The peer may have dropped the connection whose bytes are due without notice, as after a timeout on a silent link. Nothing is
+        // written to that one, so only a probe brings its reset. The end of another proves nothing: it can overtake the last bytes.
+        if stripes.poll_others(cx, due)?.is_ready()
+            && !std::mem::replace(&mut stripes.is_probing, true)
+        {
+            let probes =
+                TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL);
+            for stream in stripes.subflows.iter().map(|it| &it.stream).chain([&self.first]) {
+                // It fails only for a connection that has ended.
+                let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
+            }
+        }
+        Poll::Pending
+    }
+
+    fn poll_due_bytes(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
@@ -195,22 +232,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stripes<S> {
             self.received += 1;
             return Poll::Ready(Ok(()));
         }
-        if let Poll::Ready(count) = poll_read_some(&mut subflow.stream, cx, buffer, room)? {
-            self.received += count;
-            return Poll::Ready(Ok(()));
-        }
-        // A reset or a timeout shows only on the subflow that was written to, which is rarely the one whose data are due.
+        self.received += ready!(poll_read_some(&mut subflow.stream, cx, buffer, room))?;
+        Poll::Ready(Ok(()))
+    }
+
+    /// Completes if a subflow other than `due` has ended. A reset or a timeout shows only on the subflow that was written to, which is
+    /// rarely the one whose data are due.
+    fn poll_others(&mut self, cx: &mut Context<'_>, due: Option<usize>) -> Poll<io::Result<()>> {
+        let mut outcome = Poll::Pending;
         for (index, other) in self.subflows.iter_mut().enumerate() {
+            if Some(index) == due || other.early.is_some() {
+                continue;
+            }
             let mut byte = [0];
-            if index != turn
-                && other.early.is_none()
-                && poll_read_some(&mut other.stream, cx, &mut ReadBuf::new(&mut byte), 1)?
-                    == Poll::Ready(1)
-            {
-                other.early = Some(byte[0]);
+            match poll_read_some(&mut other.stream, cx, &mut ReadBuf::new(&mut byte), 1)? {
+                Poll::Ready(0) => outcome = Poll::Ready(Ok(())),
+                Poll::Ready(_) => other.early = Some(byte[0]),
+                Poll::Pending => {}
             }
         }
-        Poll::Pending
+        outcome
     }
 
     fn poll_write(

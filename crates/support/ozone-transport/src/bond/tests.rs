@@ -1,8 +1,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+use futures_util::{FutureExt, StreamExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::hello::{Hello, Opening};
@@ -116,30 +116,15 @@ async fn a_connection_that_only_begins_like_a_hello_keeps_its_bytes() {
     assert_eq!(&echoed, b"OZBut no more");
 }
 
-async fn read(bond: &mut Bond<impl AsyncRead + AsyncWrite + Unpin>) -> io::Result<Vec<u8>> {
+async fn read(bond: &mut Bond<TcpStream>) -> io::Result<Vec<u8>> {
     let mut bytes = [0; 100];
     let mut buffer = ReadBuf::new(&mut bytes);
     std::future::poll_fn(|cx| bond.poll_read(cx, &mut buffer)).await?;
     Ok(buffer.filled().to_vec())
 }
 
-#[tokio::test]
-async fn the_end_of_the_first_connection_does_not_end_a_stream_whose_header_is_late() {
-    let (first, peer) = duplex(100);
-    let (subflows, mut peers): (Vec<DuplexStream>, Vec<_>) =
-        (0..SUBFLOWS).map(|_| duplex(100)).unzip();
-    let mut bond = Bond::new(first);
-    bond.widen(subflows, None);
-    drop(peer);
-    let late = async {
-        tokio::task::yield_now().await;
-        peers[0].write_all(&[&header(0)[..], b"data"].concat()).await.unwrap();
-    };
-    assert_eq!(tokio::join!(read(&mut bond), late).0.unwrap(), b"data");
-}
-
-#[tokio::test]
-async fn a_reset_of_any_subflow_fails_a_waiting_read() {
+/// A widened bond, and the other ends of its first connection and its subflows.
+async fn bonded(switch_at: Option<u64>) -> (Bond<TcpStream>, Vec<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (mut streams, mut peers) = (Vec::new(), Vec::new());
     for _ in 0..=SUBFLOWS {
@@ -147,9 +132,40 @@ async fn a_reset_of_any_subflow_fails_a_waiting_read() {
         peers.push(listener.accept().await.unwrap().0);
     }
     let mut bond = Bond::new(streams.remove(0));
-    bond.widen(streams, Some(0));
-    socket2::SockRef::from(&peers.remove(5)).set_linger(Some(Duration::ZERO)).unwrap();
+    bond.widen(streams, switch_at);
+    (bond, peers)
+}
+
+#[tokio::test]
+async fn the_end_of_the_first_connection_does_not_end_a_stream_whose_header_is_late() {
+    let (mut bond, mut peers) = bonded(None).await;
+    drop(peers.remove(0));
+    bond.first.readable().await.unwrap();
+    assert!(read(&mut bond).now_or_never().is_none());
+    peers[0].write_all(&[&header(0)[..], b"data"].concat()).await.unwrap();
+    assert_eq!(read(&mut bond).await.unwrap(), b"data");
+}
+
+#[tokio::test]
+async fn a_reset_of_any_subflow_fails_a_waiting_read() {
+    let (mut bond, mut peers) = bonded(Some(0)).await;
+    SockRef::from(&peers.remove(5)).set_linger(Some(Duration::ZERO)).unwrap();
     assert_eq!(read(&mut bond).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn the_end_of_another_subflow_has_the_due_connection_probed_but_loses_no_bytes() {
+    for (switch_at, due) in [(4, 0), (0, 1)] {
+        let (mut bond, mut peers) = bonded(Some(switch_at)).await;
+        drop(peers.pop());
+        let last = bond.stripes.as_ref().unwrap().subflows.last().unwrap();
+        last.stream.readable().await.unwrap();
+        assert!(read(&mut bond).now_or_never().is_none());
+        let waiting = [&bond.first, &bond.stripes.as_ref().unwrap().subflows[0].stream][due];
+        assert_eq!(SockRef::from(waiting).tcp_keepalive_time().unwrap(), PROBE_INTERVAL);
+        peers[due].write_all(b"last").await.unwrap();
+        assert_eq!(read(&mut bond).await.unwrap(), b"last");
+    }
 }
 
 #[tokio::test]
