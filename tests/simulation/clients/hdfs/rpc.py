@@ -4,6 +4,7 @@ import contextlib
 import io
 import itertools
 import random
+import socket
 import time
 from collections.abc import Callable
 
@@ -27,6 +28,15 @@ class NameService:
     def __init__(self, hosts: Callable[[], list[str]], user: str, choice: random.Random, log: Callable[[str], None]) -> None:
         self.hosts, self.user, self.choice, self.log = hosts, user, choice, log
         self.id, self.call_ids, self.active = choice.randbytes(16), itertools.count(), 0
+        self.addresses: dict[str, str] = {}
+        for host in hosts():
+            self.resolve(host)
+
+    def resolve(self, host: str) -> str:
+        """Hadoop's client resolves the names at its start, and keeps an address while its name is unknown."""
+        with contextlib.suppress(socket.gaierror):
+            self.addresses[host] = socket.gethostbyname(host)
+        return self.addresses.get(host, host)
 
     def call(self, method: str, request: Fields) -> Message:
         call_id, first, problem = next(self.call_ids), self.active, ""
@@ -52,7 +62,7 @@ class NameService:
         return len(body).to_bytes(4) + body
 
     def exchange(self, host: str, frame: bytes) -> Message:
-        with contextlib.closing(Connection((host, PORT), TIMEOUT_SECONDS)) as connection:
+        with contextlib.closing(Connection((self.resolve(host), PORT), TIMEOUT_SECONDS)) as connection:
             connection.send(GREETING + self.frame(CONTEXT_CALL, -1, {2: {1: self.user}, 3: PROTOCOL}) + frame)
             response = io.BytesIO(connection.read(int.from_bytes(connection.read(4))))
         header = read_message(response.read)
