@@ -14,6 +14,9 @@ use crate::node::{Node, Services};
 
 /// Interval of the check that the machine still has its registered IP address, and that its pipelines list that one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Longer than an election. A member that has no leader for so long may be listed at its new address only in its own log, as after it
+/// has announced that to itself while it was being deposed.
+const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 /// Starts to watch the address.
 pub(crate) fn watch(node: &Arc<Node>, services: &Arc<Services>) {
@@ -42,7 +45,9 @@ pub(crate) fn watch(node: &Arc<Node>, services: &Arc<Services>) {
 async fn rejoin(raft: &MultiRaft, own: &str, ip: IpAddr) {
     let groups = raft.groups().into_iter().filter_map(|id| raft.info(id));
     let requests = groups.filter_map(|info| {
-        let (pipeline, moved) = (info.leadership.group, moved_peer(&info, own, ip)?);
+        let is_lost = info.stopped.is_none() && info.without_leader > Some(LEADERLESS_MAX);
+        let moved = peer_at(&info, own, ip).filter(|_| is_lost || has_moved(&info, own, ip))?;
+        let pipeline = info.leadership.group;
         Some(async move {
             let announced = raft.announce_address(pipeline, &moved);
             if let Ok(Err(error)) = tokio::time::timeout(CHECK_INTERVAL, announced).await {
@@ -53,11 +58,20 @@ async fn rejoin(raft: &MultiRaft, own: &str, ip: IpAddr) {
     join_all(requests).await;
 }
 
-/// This datanode as a member at `ip`, if a pipeline lists it at another IP address.
-pub(crate) fn moved_peer(info: &GroupInfo, own: &str, ip: IpAddr) -> Option<RaftPeerProto> {
-    let listed = info.peers.iter().find(|peer| peer.id == own.as_bytes())?;
-    listed.address.parse::<SocketAddr>().ok().filter(|address| address.ip() != ip)?;
-    let mut moved = listed.clone();
+/// This datanode as a pipeline lists it, unless that is by name.
+fn listed<'a>(info: &'a GroupInfo, own: &str) -> Option<(&'a RaftPeerProto, IpAddr)> {
+    let peer = info.peers.iter().find(|peer| peer.id == own.as_bytes())?;
+    Some((peer, peer.address.parse::<SocketAddr>().ok()?.ip()))
+}
+
+/// Whether a pipeline lists this datanode at another IP address than `ip`.
+pub(crate) fn has_moved(info: &GroupInfo, own: &str, ip: IpAddr) -> bool {
+    listed(info, own).is_some_and(|(_, listed)| listed != ip)
+}
+
+/// This datanode as a member at `ip`.
+fn peer_at(info: &GroupInfo, own: &str, ip: IpAddr) -> Option<RaftPeerProto> {
+    let mut moved = listed(info, own)?.0.clone();
     let RaftPeerProto { address, data_stream_address, client_address, admin_address, .. } =
         &mut moved;
     for address in [address, data_stream_address, client_address, admin_address] {

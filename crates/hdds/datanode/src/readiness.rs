@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use multiraft::{GroupInfo, MultiRaft};
 
-use crate::address::moved_peer;
+use crate::address::has_moved;
 use crate::node::Node;
 
 /// How long a pipeline without a leader keeps a datanode from being ready after its first registration. It exceeds the time for which DNS caches keep a
@@ -37,7 +37,7 @@ impl Rejoining {
         let needs_leaders = node.heartbeats.since_first_success().is_none_or(|it| it < LEADER_WAIT);
         // SCM closes a pipeline whose member has stopped or moved, and a leader of Java never lets the latter rejoin.
         let may_rejoin = |info: &GroupInfo| {
-            info.stopped.is_none() && ip.and_then(|ip| moved_peer(info, own, ip)).is_none()
+            info.stopped.is_none() && !ip.is_some_and(|ip| has_moved(info, own, ip))
         };
         let groups = raft.groups().into_iter().filter_map(|id| raft.info(id)).filter(may_rejoin);
         for info in groups.filter(|it| needs_leaders || it.leadership.leader.is_some()) {
