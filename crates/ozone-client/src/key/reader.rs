@@ -323,7 +323,7 @@ impl KeyReader {
             (&self.key.locations[range.block], range.clone());
         let opening = pin!(async {
             match OptionFuture::from(begun.map(Opening::reader)).await.flatten() {
-                Some(reader) => Ok(reader),
+                Some(opened) => opened,
                 None => Reader::open(blocks, location, replication, offset, length).await,
             }
         });

@@ -24,10 +24,12 @@ pub(super) enum Opening {
 }
 
 impl Opening {
-    pub async fn reader(self) -> Option<Reader> {
+    /// A failure that the caller has waited for counts: another attempt with the same location would take as long again.
+    pub async fn reader(self) -> Option<Result<Reader, BlockError>> {
         match self {
-            Self::Running(task) => task.await.ok()?.ok(),
-            Self::Done(reader) => reader,
+            Self::Running(task) if task.is_finished() => task.await.ok().filter(Result::is_ok),
+            Self::Running(task) => task.await.ok(),
+            Self::Done(reader) => reader.map(Ok),
         }
     }
 }
