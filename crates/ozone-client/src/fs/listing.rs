@@ -1,6 +1,7 @@
 //! Paged directory listings, and content summaries of directory trees.
 
 use compile_once::compile_once;
+use om_proto::listing::set_delimiter;
 use om_proto::{BucketLayoutProto, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
 use super::trash::TRASH;
@@ -161,22 +162,27 @@ impl OzoneFileSystem {
             return if error.is_missing() { Ok(Page::default()) } else { Err(error) };
         }
         let needs_modes = found.enforces_permissions();
-        let request = |rows: u32| OmRequest {
-            cmd_type: if needs_modes { Type::ListStatus } else { Type::ListStatusLight }.into(),
-            list_status_request: Some(Box::new(ListStatusRequest {
-                key_args: KeyArgs {
-                    head_op: needs_modes.then_some(true),
-                    ..key_args(volume, bucket, key)
-                },
-                recursive: false,
-                start_key: start.map(paging::behind).unwrap_or_default(),
-                num_entries: rows.into(),
-                allow_partial_prefix: Some(false),
-            })),
-            ..Default::default()
+        let request = |rows: u32| {
+            let mut request = OmRequest {
+                cmd_type: if needs_modes { Type::ListStatus } else { Type::ListStatusLight }.into(),
+                list_status_request: Some(Box::new(ListStatusRequest {
+                    key_args: KeyArgs {
+                        head_op: needs_modes.then_some(true),
+                        ..key_args(volume, bucket, key)
+                    },
+                    recursive: false,
+                    start_key: start.map(paging::behind).unwrap_or_default(),
+                    num_entries: rows.into(),
+                    allow_partial_prefix: Some(false),
+                })),
+                ..Default::default()
+            };
+            // It has the last entry marked. That saves a request, in which an entry that was renamed meanwhile would show again.
+            set_delimiter(&mut request, "/");
+            request
         };
-        let answer = self.client.om().submit_page(self.settings.listing_page, request).await;
-        let mut response = answer.map_err(|error| {
+        let answer = self.client.light_page(self.settings.listing_page, &request).await;
+        let (mut response, extensions) = answer.map_err(|error| {
             let error = FsError::from(error);
             if error.status() == Some(Status::FileNotFound) {
                 return FsError::NotFound(error.to_string());
@@ -213,9 +219,10 @@ impl OzoneFileSystem {
                 ..self.shown(info, is_directory, block_size).with_permission(permission)
             });
         }
-        // A short page does not mark the end of a listing. Only the listing of a file is known to
-        // be complete.
-        let next = next.filter(|name| key.is_empty() || name.trim_end_matches('/') != key);
+        // A short page does not mark the end of a listing. Without a mark, only the listing of a file is known to be complete.
+        let is_end = extensions.last().is_some_and(|it| it.is_last);
+        let next =
+            next.filter(|name| !is_end && (key.is_empty() || name.trim_end_matches('/') != key));
         Ok(Page { entries, next })
     }
 

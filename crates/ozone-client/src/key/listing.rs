@@ -409,7 +409,7 @@ impl OzoneClient {
     /// The response to a light listing, and the extension of each of its rows. Asks for fewer rows as long as the
     /// response is too long.
     #[compile_once]
-    pub(super) async fn light_page(
+    pub(crate) async fn light_page(
         &self,
         mut rows: u32,
         request: &(dyn Fn(u32) -> OmRequest + Sync),

@@ -180,3 +180,13 @@ async fn of_two_writers_that_create_a_file_without_overwrite_only_the_first_to_c
     second.close().await.unwrap();
     assert_eq!(FsError::from(first.close().await.unwrap_err()).kind(), ErrorKind::AlreadyExists);
 }
+
+#[tokio::test]
+async fn a_small_directory_is_listed_in_one_request() {
+    let (_cluster, fs) = start();
+    for name in ["a", "b"] {
+        fs.mkdirs(&format!("/vol/buck/dir/{name}")).await.unwrap();
+    }
+    let page = fs.list_page("/vol/buck/dir", None).await.unwrap();
+    assert_eq!((page.entries.len(), page.next), (2, None));
+}
