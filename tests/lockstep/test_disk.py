@@ -62,6 +62,24 @@ def test_a_power_cut_may_take_whatever_was_not_synced(disk):
     assert states_after_cuts(disk, overwrite_with_failed_sync) == {"file=old"}
 
 
+def test_an_eviction_shows_what_a_failed_sync_has_lost_and_keeps_dirty_pages(disk):
+    (file := disk.point / "file").write_text("old")
+    sync(file)
+
+    def evicted():
+        with file.open() as reader:
+            os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            return reader.read()
+
+    file.write_text("new")
+    assert evicted() == "new"
+    disk.fail(syncs=errno.EIO)
+    with pytest.raises(OSError, match="Input/output error"):
+        sync(file)
+    disk.heal()
+    assert evicted() == "old"
+
+
 def test_a_full_disk_takes_only_writes_to_allocated_space(disk):
     with (disk.point / "file").open("wb", buffering=0) as file:
         os.posix_fallocate(file.fileno(), 0, 2 * MB)

@@ -116,6 +116,22 @@ pub fn allocate(call: &Call) -> Outcome {
     outcome.unwrap_or_else(|| call.forward())
 }
 
+/// Evicting a file from the page cache shows what a failed sync has left on the device.
+pub fn advise(call: &Call) -> Outcome {
+    if call.int(3) == libc::POSIX_FADV_DONTNEED
+        && let Descriptor::File(id) = classify(call, call.fd())?
+    {
+        let (start, length) = (call.size(1) as u64, call.size(2) as u64);
+        let end = if length == 0 { u64::MAX } else { start.saturating_add(length) };
+        // The descriptor may be read-only.
+        let path = format!("/proc/thread-self/fd/{}", call.fd());
+        on_disk(id.device, |disk| disk.evict(path.as_ref(), id.inode, &(start..end)))
+            .transpose()
+            .map_err(errno)?;
+    }
+    call.forward()
+}
+
 pub fn sync(call: &Call) -> Outcome {
     if let Descriptor::File(id) | Descriptor::Directory(id) = classify(call, call.fd())? {
         sync_file(&*call.file(call.fd())?, id, call.number() == libc::SYS_syncfs)?;

@@ -24,7 +24,7 @@ pub fn contains(number: i64) -> bool {
         | SYS_fsopen | SYS_fsconfig | SYS_fsmount | SYS_fspick | SYS_open_tree | SYS_move_mount | SYS_mount_setattr
         // Lookups, and advice.
         | SYS_access | SYS_faccessat | SYS_faccessat2 | SYS_readlink | SYS_readlinkat | SYS_name_to_handle_at
-        | SYS_getcwd | SYS_chdir | SYS_fchdir | SYS_lseek | SYS_fadvise64 | SYS_readahead | SYS_sync_file_range
+        | SYS_getcwd | SYS_chdir | SYS_fchdir | SYS_lseek | SYS_readahead | SYS_sync_file_range
         // Attributes, which are durable at once.
         | SYS_chmod | SYS_fchmod | SYS_fchmodat | SYS_chown | SYS_fchown | SYS_lchown | SYS_fchownat
         | SYS_getxattr | SYS_lgetxattr | SYS_fgetxattr | SYS_listxattr | SYS_llistxattr | SYS_flistxattr

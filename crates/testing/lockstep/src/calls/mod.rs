@@ -111,6 +111,7 @@ fn execute(call: &mut Call) -> Outcome {
         SYS_rename | SYS_renameat | SYS_renameat2 => names::rename(call),
         SYS_truncate | SYS_ftruncate => files::truncate(call),
         SYS_fallocate => files::allocate(call),
+        SYS_fadvise64 => files::advise(call),
         SYS_fsync | SYS_fdatasync | SYS_syncfs => files::sync(call),
         SYS_sync => files::sync_all_disks(),
         SYS_stat | SYS_lstat | SYS_fstat => metadata::stat(call, call.pointer(1)),

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use super::ranges::PAGE_BYTES;
 use crate::world::random::Random;
@@ -57,6 +58,19 @@ impl Unsynced {
 
     pub fn fail_sync(&mut self) {
         self.pages.values_mut().for_each(|page| page.is_dropped = true);
+    }
+
+    /// Clean pages are read from the device again. Dirty ones stay in the cache.
+    pub fn evict(&mut self, path: &Path, pages: &Range<u64>) -> io::Result<()> {
+        let is_lost =
+            |number: &u64, page: &mut DirtyPage| page.is_dropped && pages.contains(number);
+        for (number, DirtyPage { mut stored, .. }) in self.pages.extract_if(.., is_lost) {
+            let (file, offset) = (File::options().write(true).open(path)?, number * PAGE_BYTES);
+            stored
+                .resize(file.metadata()?.len().saturating_sub(offset).min(PAGE_BYTES) as usize, 0);
+            file.write_all_at(&stored, offset)?;
+        }
+        Ok(())
     }
 
     /// Keeps none of the changes, all, those before some sector, or any sectors.

@@ -180,6 +180,11 @@ impl Disk {
         self.unsynced.get_mut(&inode).into_iter().for_each(Unsynced::fail_sync);
     }
 
+    pub fn evict(&mut self, path: &Path, inode: Inode, bytes: &Range<u64>) -> io::Result<()> {
+        let pages = bytes.start.div_ceil(PAGE_BYTES)..bytes.end / PAGE_BYTES;
+        self.unsynced.get_mut(&inode).map_or(Ok(()), |unsynced| unsynced.evict(path, &pages))
+    }
+
     pub fn sync_all(&mut self) {
         self.journal.clear();
         self.unsynced.retain(|_, unsynced| unsynced.sync(None));
