@@ -265,6 +265,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "ozone-gateway",
         &[
             "aligned-timers",
+            "cluster-clock",
             "hdds-client",
             "hdds-types",
             "om-proto",
