@@ -33,6 +33,18 @@ def test_an_acknowledged_write_replaces_the_old_value_until_a_restore():
     assert allowed(history) == {"old", "new"}
 
 
+def test_a_read_from_before_a_restore_does_not_choose_the_restored_value():
+    history, before = History("key", "old"), time.monotonic()
+    with history.writing("new"):
+        pass
+    began = time.monotonic()
+    history.roll_back(before)
+    history.check(began, "new")
+    assert allowed(history) == {"old", "new"}
+    history.check(time.monotonic(), "old")
+    assert allowed(history) == {"old"}
+
+
 def test_a_failed_write_takes_effect_at_any_time_but_once():
     history = History("key", "old")
     with contextlib.suppress(Failed), history.writing("failed"):

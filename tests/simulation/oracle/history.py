@@ -32,6 +32,7 @@ class History(Generic[T]):
     def __init__(self, name: str, initial: T) -> None:
         self.name = name
         self.writes = [Write(initial, -math.inf, -math.inf)]
+        self.rolled_back = -math.inf
 
     @contextlib.contextmanager
     def writing(self, value: T) -> Iterator[Write[T]]:
@@ -53,9 +54,12 @@ class History(Generic[T]):
             is_known = any(write.value == value for write in self.writes)
             rule = "bytes: an acknowledged write is lost or undone" if is_known else "bytes: a read returns what was never written"
             raise Violation(rule, f"{self.name} is {value!r:.200}, and may only be one of {self.possible(began)!r:.600}")
-        self._settle(sources, began)
+        # A read that has waited through a restore may have its result from the abandoned history, so it says nothing about the present.
+        if began >= self.rolled_back:
+            self._settle(sources, began)
 
     def roll_back(self, since: float) -> None:
+        self.rolled_back = time.monotonic()
         for write in self.writes:
             if write.replaced >= since:
                 write.replaced = math.inf
