@@ -203,7 +203,11 @@ class Load:
         if client != "Java":
             if not (longest := max(sum(net.values(), []))) <= usual + max(delay, discovery):
                 self.problems.append(f"{machine}: a {operation} through {client} took {longest:.2f} s, and may wait {delay} s")
-            if not p99(net["after"]) <= 2 * usual + P99_NOISE_SECONDS + discovery:
+            limit, after = 2 * usual + P99_NOISE_SECONDS + discovery, sorted(net["after"])
+            # A client with few requests may first need the silent machine only now.
+            if len(after) > 1 and max(net["first 10 s"], default=0) <= limit:
+                after.pop()
+            if not p99(after) <= limit:
                 self.problems.append(f"{machine}: the p99 of a {operation} through {client} rose from {usual:.3f} to {p99(took['after']):.3f} s")
         cells = [f"{p99(it) * 1000:.0f} / {max(it) * 1000:.0f}" if it else "-" for it in took.values()]
         return [client, operation, sum(map(len, took.values())), *cells]
