@@ -17,7 +17,7 @@ use hdds_client::{
 };
 use hdds_proto::datanode::Result as Code;
 use hdds_proto::datanode::container_data_proto::State;
-use hdds_proto::hdds::{LifeCycleState, PipelineState};
+use hdds_proto::hdds::{ContainerInfoProto, LifeCycleState, PipelineState};
 use hdds_types::BlockId;
 use om_core::snapshots::open_files::{self, OpenFile, Query};
 use om_core::{Failure, OmError};
@@ -77,17 +77,38 @@ impl SyncedLengths {
     /// Sets the length that a file has now. Its writer may continue.
     async fn measure(&self, file: &mut OpenFile) -> anyhow::Result<()> {
         let Some(block) = &mut file.growing else { return Ok(()) };
-        let (state, location, _) = self.locate(block).await?;
+        let (container, location, _) = self.locate(block).await?;
         // An hsync is acknowledged by a majority, so a minority may lack it until the container is closed.
-        let is_closed = state == LifeCycleState::Closed;
-        let needed = if is_closed { Replicas::Reachable } else { Replicas::Majority };
-        extend(block, &location, longest_replica(&self.datanodes, &location, needed).await?)
+        if container.state() != LifeCycleState::Closed {
+            let length = longest_replica(&self.datanodes, &location, Replicas::Majority).await?;
+            return extend(block, &location, length);
+        }
+        let bcsid = container.sequence_id().cast_unsigned();
+        // One of two replicas is no majority, but a complete one is enough.
+        let length = tokio::select! {
+            biased;
+            length = longest_replica(&self.datanodes, &location, Replicas::Reachable) => length?,
+            Some(length) = self.complete_length(&location, bcsid) => Some(length),
+        };
+        extend(block, &location, length)
+    }
+
+    /// The length of a block in the first replica that confirms that it is closed and has reached `bcsid`.
+    async fn complete_length(&self, location: &BlockLocation, bcsid: u64) -> Option<BlockLength> {
+        tokio::time::sleep(REPLICAS_WAIT).await;
+        let asked = location.pipeline.as_ref()?.nodes.iter().map(|node| async move {
+            self.is_complete(node, location, bcsid).await.then_some(())?;
+            let mut alone = location.clone();
+            Arc::make_mut(alone.pipeline.as_mut()?).nodes = vec![node.clone()];
+            longest_replica(&self.datanodes, &alone, Replicas::All).await.ok()?
+        });
+        FuturesUnordered::from_iter(asked).filter_map(std::future::ready).next().await
     }
 
     /// Locates a block whose length a client will take from any replica that responds. Fails if those that respond may be behind.
     /// The block gets the latest BCSID, which such a replica rejects.
     pub async fn guard(&self, block: &mut KeyLocation) -> anyhow::Result<()> {
-        let state = self.locations.fill_complete(block).await?;
+        let state = self.locations.fill_complete(block).await?.state();
         let replicas = block.pipeline.as_ref().map_or(0, |it| it.members.len());
         // No length is taken from an erasure-coded block.
         let is_striped =
@@ -186,7 +207,8 @@ impl SyncedLengths {
 
     /// Finalizes a block on its datanodes and sets its final length. `replicas` is the required replica count.
     pub async fn finalize(&self, block: &mut KeyLocation, replicas: usize) -> anyhow::Result<()> {
-        let (state, location, found) = self.locate(block).await?;
+        let (container, location, found) = self.locate(block).await?;
+        let state = container.state();
         let length = if matches!(state, LifeCycleState::Open | LifeCycleState::Closing) {
             finalize_in_pipeline(&self.datanodes, &location).await?
         } else {
@@ -227,17 +249,17 @@ impl SyncedLengths {
         }
     }
 
-    /// The state of a block's container, the block's location, and its number of replicas.
+    /// A block's container, the block's location, and its number of replicas.
     async fn locate(
         &self,
         block: &mut KeyLocation,
-    ) -> anyhow::Result<(LifeCycleState, BlockLocation, usize)> {
+    ) -> anyhow::Result<(ContainerInfoProto, BlockLocation, usize)> {
         let id = block.block_id.container_block_id.container_id;
-        let state = self.locations.fill_complete(block).await?;
+        let container = self.locations.fill_complete(block).await?;
         let location = self.authorized(block);
         let found = block.pipeline.take().map_or(0, |it| it.members.len());
         ensure!(found > 0, "SCM has no location of container {id}");
-        Ok((state, location, found))
+        Ok((container, location, found))
     }
 
     /// The location of a block, with a token for this OM.

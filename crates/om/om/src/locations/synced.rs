@@ -11,8 +11,8 @@ use hdds_client::scm::ScmError;
 use hdds_proto::block::Status;
 use hdds_proto::convert;
 use hdds_proto::hdds::{
-    ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline, PipelineState,
-    ScmContainerReplicaProto,
+    ContainerInfoProto, ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline,
+    PipelineState, ScmContainerReplicaProto,
 };
 use hdds_types::ContainerId;
 use om_proto::{KeyInfo, KeyLocation, RecoverLeaseResponse, open_file};
@@ -22,11 +22,11 @@ use super::nodes::Health;
 use super::{Locations, container_of, for_clients};
 
 impl Locations {
-    /// Sets the pipeline from which the final length of a block is taken. Returns the state of its container.
+    /// Sets the pipeline from which the final length of a block is taken. Returns its container.
     pub(crate) async fn fill_complete(
         &self,
         block: &mut KeyLocation,
-    ) -> anyhow::Result<LifeCycleState> {
+    ) -> anyhow::Result<ContainerInfoProto> {
         let (found, is_complete) = self.find_complete(block).await?;
         let is_closed = found.container_info.state() == LifeCycleState::Closed;
         let remedy = if is_closed { "report --suppress" } else { "close --origins-lost" };
@@ -37,7 +37,7 @@ impl Locations {
             container_of(block)
         );
         block.pipeline = Some(found.pipeline);
-        Ok(found.container_info.state())
+        Ok(found.container_info)
     }
 
     /// Cuts the keys of a lease recovery before the first block in which no hsync has reported data, and whose container SCM does

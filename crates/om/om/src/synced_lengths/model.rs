@@ -54,6 +54,8 @@ struct World {
     /// The Raft log has the block's finalization, or the container's close.
     is_final: bool,
     is_scm_up: bool,
+    /// The replica whose datanode neither responds nor refuses.
+    silent: Option<usize>,
 }
 
 fn datanode(index: usize) -> hdds::DatanodeDetailsProto {
@@ -101,6 +103,7 @@ impl World {
             has_pipeline: true,
             is_final: false,
             is_scm_up: true,
+            silent: None,
         }
     }
 
@@ -213,7 +216,11 @@ impl Transport for Cluster {
         node: &Node,
         request: Request,
     ) -> BoxFuture<'static, Result<Response, String>> {
-        let replica = self.0.lock().replicas[index_of(&node.uuid)];
+        let index = index_of(&node.uuid);
+        if self.0.lock().silent == Some(index) {
+            return Box::pin(std::future::pending());
+        }
+        let replica = self.0.lock().replicas[index];
         let mut response = response(replica.length);
         let described = response
             .read_container
@@ -371,5 +378,18 @@ async fn without_scm_a_reader_soon_gets_the_replicas_that_are_closed_and_complet
         assert_eq!(Vec::from_iter(found), expected, "{replicas:?}");
         let limit = Duration::from_secs(if expected.is_empty() { 4 } else { 1 });
         assert!(began.elapsed() < limit, "{:?} for {replicas:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_does_not_wait_for_the_silent_one_of_two_closed_replicas() {
+    let reported = Some((2, Closed));
+    let replica = |origin| Replica { length: 2, state: Closed, origin, is_up: true, reported };
+    for silent in [Some(0), Some(1)] {
+        let replicas = vec![replica(0), replica(1)];
+        let (lengths, cluster) =
+            clients(World { replicas, acknowledged: 2, state: Closed, silent, ..World::new() });
+        let length = ask(Asker::Snapshot, &lengths, &cluster);
+        assert_eq!(tokio::time::timeout(Duration::from_secs(1), length).await, Ok(Some(2)));
     }
 }
