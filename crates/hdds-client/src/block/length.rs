@@ -56,6 +56,8 @@ pub enum Replicas {
     Reachable,
     /// A majority of the replicas must respond, so that one of them has all acknowledged data.
     Majority,
+    /// The first replica that has the block decides. Used if the location lists only complete replicas of a closed container.
+    Any,
 }
 
 /// The length of the longest replica of a block; `None` if all replicas have no such block, or for [`Replicas::Majority`] most.
@@ -106,7 +108,9 @@ pub async fn longest_replica(
     }
     let last = failure.unwrap_or(BlockError::Location { block, message: NO_REPLICA });
     Err(match needed {
-        Replicas::Reachable => BlockError::NoReplica { block, last: Box::new(last) },
+        Replicas::Reachable | Replicas::Any => {
+            BlockError::NoReplica { block, last: Box::new(last) }
+        }
         Replicas::All | Replicas::Majority => last,
     })
 }

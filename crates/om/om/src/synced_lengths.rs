@@ -78,31 +78,15 @@ impl SyncedLengths {
     async fn measure(&self, file: &mut OpenFile) -> anyhow::Result<()> {
         let Some(block) = &mut file.growing else { return Ok(()) };
         let (container, location, _) = self.locate(block).await?;
-        // An hsync is acknowledged by a majority, so a minority may lack it until the container is closed.
-        if container.state() != LifeCycleState::Closed {
-            let length = longest_replica(&self.datanodes, &location, Replicas::Majority).await?;
-            return extend(block, &location, length);
-        }
-        let bcsid = container.sequence_id().cast_unsigned();
-        // One of two replicas is no majority, but a complete one is enough.
-        let length = tokio::select! {
-            biased;
-            length = longest_replica(&self.datanodes, &location, Replicas::Reachable) => length?,
-            Some(length) = self.complete_length(&location, bcsid) => Some(length),
+        let needed = match container.state() {
+            // An operator has accepted that the remaining replicas may be behind.
+            LifeCycleState::Closed if container.suppressed() => Replicas::Reachable,
+            LifeCycleState::Closed => Replicas::Any,
+            // An hsync is acknowledged by a majority, so a minority may lack it.
+            _ => Replicas::Majority,
         };
+        let length = longest_replica(&self.datanodes, &location, needed).await?;
         extend(block, &location, length)
-    }
-
-    /// The length of a block in the first replica that confirms that it is closed and has reached `bcsid`.
-    async fn complete_length(&self, location: &BlockLocation, bcsid: u64) -> Option<BlockLength> {
-        tokio::time::sleep(REPLICAS_WAIT).await;
-        let asked = location.pipeline.as_ref()?.nodes.iter().map(|node| async move {
-            self.is_complete(node, location, bcsid).await.then_some(())?;
-            let mut alone = location.clone();
-            Arc::make_mut(alone.pipeline.as_mut()?).nodes = vec![node.clone()];
-            longest_replica(&self.datanodes, &alone, Replicas::All).await.ok()?
-        });
-        FuturesUnordered::from_iter(asked).filter_map(std::future::ready).next().await
     }
 
     /// Locates a block whose length a client will take from any replica that responds. Fails if those that respond may be behind.

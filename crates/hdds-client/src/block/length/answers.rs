@@ -54,7 +54,7 @@ impl Answers {
             || match needed {
                 Replicas::All => false,
                 Replicas::Majority => self.is_majority(self.answered),
-                Replicas::Reachable => self.longest.is_some(),
+                Replicas::Reachable | Replicas::Any => self.longest.is_some(),
             };
         if is_known { Length::Known(self.longest) } else { Length::Unknown }
     }
@@ -62,6 +62,7 @@ impl Answers {
     pub fn wait(&self, needed: Replicas) -> Wait {
         match (self.length(needed), needed) {
             _ if self.answered + self.failed == self.replicas => Wait::No,
+            (Length::Known(_), Replicas::Any) => Wait::No,
             (Length::Known(_), _) if self.is_majority(self.answered) => Wait::Briefly,
             (Length::Known(_), _) => Wait::WhileAlive,
             (_, Replicas::Majority) if !self.is_majority(self.replicas - self.failed) => Wait::No,
@@ -128,9 +129,19 @@ mod tests {
     }
 
     #[test]
+    fn one_complete_replica_is_enough_unless_it_has_lost_the_block() {
+        let (mut answers, length) = (Answers::of(3), BlockLength { bytes: 3, bcsid: 3 });
+        answers.add::<()>(&Ok(None));
+        assert_eq!(answers.wait(Replicas::Any), Wait::ToTheEnd);
+        answers.add::<()>(&Ok(Some(length)));
+        assert_eq!(answers.wait(Replicas::Any), Wait::No);
+        assert_eq!(answers.length(Replicas::Any), Length::Known(Some(length)));
+    }
+
+    #[test]
     fn nobody_stops_waiting_while_an_answer_could_make_the_length_known() {
         for answers in all_cases() {
-            for needed in [Replicas::All, Replicas::Majority, Replicas::Reachable] {
+            for needed in [Replicas::All, Replicas::Majority, Replicas::Reachable, Replicas::Any] {
                 let mut best = answers;
                 for _ in answers.answered + answers.failed..3 {
                     best.add::<()>(&Ok(Some(BlockLength { bytes: 3, bcsid: 3 })));
