@@ -1,6 +1,7 @@
 """The machine of the OM leader is paused with its clocks, and gets a read as soon as it goes on. Needs root."""
 
 import json
+import random
 import time
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from tests.harness.cluster import SERVICE
 from tests.harness.clusters import Clusters
 from tests.harness.deployed import S3_PORT, deployed, machine_of
+from tests.simulation.clients.hdfs.rpc import NameService
 
 pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
@@ -46,3 +48,20 @@ def test_a_gateway_that_is_paused_with_the_leader_serves_no_stale_read(clusters:
     cluster.network.resume(machine_of(leader), was_suspended=False)
     objects.s3_address = beside_leader
     assert objects.s3("GET", "/key") == b"new"
+
+
+def test_the_hdfs_gateway_inside_a_paused_leader_serves_no_stale_read(clusters: Clusters) -> None:
+    cluster = deployed(clusters, {"ozonide.hdfs.embedded": True}).start_with_objects(secure=False)
+    leader, path = cluster.leader("ozoneManagers"), "/paused/bucket/directory"
+    hosts = [cluster.host(name) for name in cluster.oms]
+    names = NameService(lambda: hosts, "root", random.Random(0), print)
+    time.sleep(GATEWAY_HEARTBEAT_SECONDS)
+    assert names.call("mkdirs", {1: path, 2: {1: 0o755}, 3: True}).number(1)
+    assert names.call("getFileInfo", {1: path}).children(1)
+    cluster.network.pause(machine_of(leader))
+    hosts.remove(cluster.host(leader))
+    time.sleep(ELECTION_SECONDS)
+    assert names.call("delete", {1: path, 2: True}).number(1)
+    cluster.network.resume(machine_of(leader), was_suspended=False)
+    former_first = NameService(lambda: [cluster.host(leader), *hosts], "root", random.Random(0), print)
+    assert not former_first.call("getFileInfo", {1: path}).children(1)

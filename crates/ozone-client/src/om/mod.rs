@@ -625,14 +625,23 @@ impl OmClient {
             return transport.call(method.name, call, body).await;
         }
         let Inner { rpc, local, contacts, .. } = &*self.inner;
-        if let Some((_, server)) = local.get().filter(|(node, _)| *node == target.node) {
-            return Box::pin(rpc.call_local(server, method.protocol, method.name, call, body))
-                .await;
-        }
-        let (address, sent) = (target.address().await?, tokio::time::Instant::now());
         let is_request = [SUBMIT.name, SUBMIT_EXTENDED.name].contains(&method.name);
-        let body = if is_request { contacts.guard(&target.node, sent, body) } else { body };
-        let response = rpc.call(address, method.protocol, method.name, call, body).await?;
+        let guarded = |body| {
+            let now = tokio::time::Instant::now();
+            (now, if is_request { contacts.guard(&target.node, now, body) } else { body })
+        };
+        let (sent, response) = match local.get().filter(|(node, _)| *node == target.node) {
+            Some((_, server)) => {
+                let (sent, body) = guarded(body);
+                let response = rpc.call_local(server, method.protocol, method.name, call, body);
+                (sent, Box::pin(response).await?)
+            }
+            None => {
+                let address = target.address().await?;
+                let (sent, body) = guarded(body);
+                (sent, rpc.call(address, method.protocol, method.name, call, body).await?)
+            }
+        };
         if is_request {
             contacts.note_served(&target.node, sent);
         }
