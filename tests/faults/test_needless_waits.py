@@ -1,5 +1,6 @@
 """Nobody waits for what cannot come, retries what cannot succeed, or gives up at once. Needs root."""
 
+import concurrent.futures
 import errno
 import http.client
 import json
@@ -149,3 +150,20 @@ def test_the_close_of_an_empty_append_can_be_retried_after_a_rename(clusters: Cl
     # The retry finds another process, which lacks the first response.
     names.log = lambda _: (cluster.crash(GATEWAY), cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "hdfs"))
     writer.close(b"")
+
+
+def test_an_om_that_starts_before_scm_hands_out_no_block_without_a_token(clusters: Clusters) -> None:
+    """Its location client and its client for secret keys find SCM at different times."""
+    cluster = deployed(clusters).start_with_objects()
+    source = cluster.root / "source"
+    source.write_bytes(bytes(200_000))
+    cluster.admin.run("sh", "key", "put", f"{BUCKET}/key", source)
+    for tenths in range(10, 30, 2):
+        cluster.crash(*cluster.scms, *cluster.oms)
+        cluster.up(*cluster.oms)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            read = pool.submit(cluster.admin.run, "sh", "key", "get", "--force", f"{BUCKET}/key", source)
+            time.sleep(tenths / 10)
+            cluster.up(*cluster.scms)
+            read.result()
+    assert not [name for name in cluster.oms if "failed to issue block tokens" in cluster.log(name)]

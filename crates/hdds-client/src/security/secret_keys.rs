@@ -16,6 +16,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Without any key, an OM cannot issue tokens. SCM denies the first one for as long as DNS has the OM's former address.
 const FIRST_KEY_PAUSE_MAX: Duration = Duration::from_secs(1);
+const FIRST_KEY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the current time in milliseconds since 1970.
 pub(super) fn now_ms() -> u64 {
@@ -46,6 +47,19 @@ impl SecretKeySource {
     /// Returns the secret keys that have been fetched so far.
     pub fn known(&self) -> &SecretKeys {
         &self.keys
+    }
+
+    /// Returns the current secret key. After a start, it waits up to `timeout` for [`Self::run`] to fetch the first one.
+    pub async fn current_within(&self, timeout: Duration) -> Option<Arc<SecretKey>> {
+        let mut waited = Duration::ZERO;
+        loop {
+            let key = self.keys.current();
+            if key.is_some() || waited >= timeout {
+                return key;
+            }
+            tokio::time::sleep(FIRST_KEY_CHECK_INTERVAL).await;
+            waited += FIRST_KEY_CHECK_INTERVAL;
+        }
     }
 
     /// Returns the secret key with this id, fetching it from SCM if it is not cached.

@@ -107,7 +107,7 @@ impl Preparer {
             if self.tables.agreed().level < FeatureLevel::INTEGRITY {
                 add_pipelines(&mut blocks, &prepared.pipelines);
             }
-            self.access.let_write(user, &mut blocks);
+            self.access.let_write(user, &mut blocks).await;
             command::provide(request, blocks);
         }
         Ok(prepared)

@@ -380,7 +380,7 @@ impl Service {
             self.read_from(&tables, None, context, request).await?
         };
         Ok(match &self.access.secured {
-            Some(secured) => secured.security.let_read(&context.user, answer),
+            Some(secured) => Box::pin(secured.security.let_read(&context.user, answer)).await,
             None => answer,
         })
     }

@@ -102,7 +102,7 @@ impl Service {
         }
         // Without a reserved block, the client opens its next key in the usual way.
         let (mut location, pipeline) = self.blocks.pool.take_ahead(replication).await?;
-        self.access.let_write(user, std::slice::from_mut(&mut location));
+        self.access.let_write(user, std::slice::from_mut(&mut location)).await;
         let block = with_field(&location.encode_to_vec(), PIPELINE, &pipeline.encoded);
         key::compact(&mut location);
         let (id, user, term) =

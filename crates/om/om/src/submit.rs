@@ -237,7 +237,7 @@ impl Service {
                 }
                 if let Some(secured) = &self.access.secured {
                     let may_read = self.may_read_recovered(context, &reply);
-                    secured.security.let_recover(&context.user, &mut reply, may_read);
+                    secured.security.let_recover(&context.user, &mut reply, may_read).await;
                 }
                 encode(&reply)
             }

@@ -100,7 +100,7 @@ impl SyncedLengths {
         if state == LifeCycleState::Closed || replicas < 2 || is_striped {
             return Ok(());
         }
-        let location = self.authorized(block);
+        let location = self.authorized(block).await;
         let length = longest_replica(&self.datanodes, &location, Replicas::Majority);
         let length = within(MEASURE_TIMEOUT, length).await.with_context(|| {
             let id = location.block.container.0;
@@ -151,7 +151,7 @@ impl SyncedLengths {
         if pipeline.ec_replication_config.is_some() {
             return Ok(block);
         }
-        let location = &self.authorized(&block);
+        let location = &self.authorized(&block).await;
         let asked = pipeline.members.into_iter().map(|member| async move {
             let node = Node::from_wire(&member)?;
             self.is_complete(&node, location, bcsid).await.then_some(member)
@@ -217,7 +217,7 @@ impl SyncedLengths {
         let finalize = |mut block: KeyLocation| async move {
             let state = block.pipeline.as_ref().map(|it| it.state());
             ensure!(state == Some(PipelineState::PipelineOpen), "the pipeline is closed");
-            let location = self.authorized(&block);
+            let location = self.authorized(&block).await;
             let length = finalize_in_pipeline(&self.datanodes, &location).await?;
             let Some(length) = length else { return Ok(None) };
             length.extend(&mut block.length, &mut block.block_id);
@@ -240,17 +240,19 @@ impl SyncedLengths {
     ) -> anyhow::Result<(ContainerInfoProto, BlockLocation, usize)> {
         let id = block.block_id.container_block_id.container_id;
         let container = self.locations.fill_complete(block).await?;
-        let location = self.authorized(block);
+        let location = self.authorized(block).await;
         let found = block.pipeline.take().map_or(0, |it| it.members.len());
         ensure!(found > 0, "SCM has no location of container {id}");
         Ok((container, location, found))
     }
 
     /// The location of a block, with a token for this OM.
-    fn authorized(&self, block: &KeyLocation) -> BlockLocation {
+    async fn authorized(&self, block: &KeyLocation) -> BlockLocation {
         let mut block = block.clone();
         if let Some(security) = &self.security {
-            security.let_write(&crate::users::process_user(), std::slice::from_mut(&mut block));
+            security
+                .let_write(&crate::users::process_user(), std::slice::from_mut(&mut block))
+                .await;
         }
         let (token, pipeline) = (block.token.as_ref(), block.pipeline.as_ref());
         BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline)

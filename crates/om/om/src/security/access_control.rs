@@ -82,9 +82,9 @@ impl AccessControl {
     }
 
     /// Adds block tokens with which `user` can write, if the cluster is secure.
-    pub fn let_write(&self, user: &str, blocks: &mut [KeyLocation]) {
+    pub async fn let_write(&self, user: &str, blocks: &mut [KeyLocation]) {
         if let Some(secured) = &self.secured {
-            secured.security.let_write(user, blocks);
+            secured.security.let_write(user, blocks).await;
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Adds block tokens to the block locations in responses.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
@@ -8,10 +10,13 @@ use om_proto::{KeyLocation, OmResponse, Type};
 
 use super::Security;
 
+/// How long a request waits for the first secret key after a start. A failover of SCM takes less.
+const FIRST_KEY_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl Security {
     /// Adds read and write tokens for `owner` to `blocks`.
-    pub fn let_write(&self, owner: &str, blocks: &mut [KeyLocation]) {
-        self.grant(owner, blocks.iter_mut(), &[Access::Read, Access::Write]);
+    pub async fn let_write(&self, owner: &str, blocks: &mut [KeyLocation]) {
+        self.grant(owner, blocks.iter_mut().collect(), &[Access::Read, Access::Write]).await;
     }
 
     /// Whether clients would get blocks without the tokens that they need.
@@ -26,16 +31,11 @@ impl Security {
         Some(token::encode(&token::for_container(&key, owner, container, expires)))
     }
 
-    fn grant<'a>(
-        &self,
-        owner: &str,
-        blocks: impl Iterator<Item = &'a mut KeyLocation>,
-        access: &[Access],
-    ) {
-        if !self.settings.block_tokens {
+    async fn grant(&self, owner: &str, blocks: Vec<&mut KeyLocation>, access: &[Access]) {
+        if !self.settings.block_tokens || blocks.is_empty() {
             return;
         }
-        let Some(key) = self.secrets.known().current() else {
+        let Some(key) = self.secrets.current_within(FIRST_KEY_TIMEOUT).await else {
             tracing::warn!(
                 "failed to issue block tokens: no secret key from SCM yet; clients will retry"
             );
@@ -54,7 +54,7 @@ impl Security {
     }
 
     /// Adds a read token for `owner` to each block in an encoded lookup response.
-    pub fn let_read(&self, owner: &str, answer: Bytes) -> Bytes {
+    pub async fn let_read(&self, owner: &str, answer: Bytes) -> Bytes {
         if !self.settings.block_tokens {
             return answer;
         }
@@ -69,17 +69,13 @@ impl Security {
         let keys = command::keys_in(&mut reply);
         let blocks = keys.into_iter().flat_map(|key| &mut key.key_location_list);
         let blocks = blocks.flat_map(|list| &mut list.key_locations);
-        self.grant(owner, blocks, &[Access::Read]);
+        self.grant(owner, blocks.collect(), &[Access::Read]).await;
         reply.encoded().into()
     }
 
     /// Adds write tokens to the last blocks of a file under lease recovery.
-    pub fn let_recover(&self, owner: &str, reply: &mut OmResponse, may_read: bool) {
-        let blocks = command::blocks_under_recovery(reply).into_iter();
-        self.grant(
-            owner,
-            blocks,
-            if may_read { &[Access::Read, Access::Write] } else { &[Access::Write] },
-        );
+    pub async fn let_recover(&self, owner: &str, reply: &mut OmResponse, may_read: bool) {
+        let access: &[_] = if may_read { &[Access::Read, Access::Write] } else { &[Access::Write] };
+        self.grant(owner, command::blocks_under_recovery(reply), access).await;
     }
 }

@@ -314,7 +314,7 @@ async fn ask(asker: Asker, lengths: &SyncedLengths, cluster: &Cluster) -> Option
     if asker == Asker::JavaRecovery
         && pipeline.state() == PipelineState::PipelineOpen
         && let Ok(length) =
-            finalize_in_pipeline(&lengths.datanodes, &lengths.authorized(&block)).await
+            finalize_in_pipeline(&lengths.datanodes, &lengths.authorized(&block).await).await
     {
         return length.map(|it| it.bytes);
     }

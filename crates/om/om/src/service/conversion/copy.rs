@@ -129,7 +129,10 @@ impl<'a> Copy<'a> {
             block.block_id.block_commit_sequence_id = Some(written.block.bcsid);
             (block.length, block.part_number) = (written.length, part[0].part_number);
             // A paced block may have outlived its token.
-            self.converter.access.let_write(&process_user(), std::slice::from_mut(&mut block));
+            self.converter
+                .access
+                .let_write(&process_user(), std::slice::from_mut(&mut block))
+                .await;
             sync_block(datanodes, &located(&block)).await.map_err(failed)?;
             key::compact(&mut block);
             self.copied.push(block);
@@ -150,7 +153,7 @@ impl<'a> Copy<'a> {
         })?;
         // A paced write says nothing about the latency of its pipeline.
         pool.release(&blocks);
-        access.let_write(&process_user(), &mut blocks);
+        access.let_write(&process_user(), &mut blocks).await;
         let block = blocks.pop().ok_or_else(|| failed("SCM returned none"))?;
         let step =
             Step::allocate(self.key, (self.slot, context.now().latest_ms()), target, block.clone());
@@ -162,7 +165,7 @@ impl<'a> Copy<'a> {
     async fn source(&self, block: &KeyLocation) -> Result<BlockLocation, String> {
         let (Converter { locations, access, .. }, mut block) = (self.converter, block.clone());
         locations.fill_blocks(vec![&mut block], true).await.map_err(|error| error.to_string())?;
-        access.let_write(&process_user(), std::slice::from_mut(&mut block));
+        access.let_write(&process_user(), std::slice::from_mut(&mut block)).await;
         Ok(located(&block))
     }
 
