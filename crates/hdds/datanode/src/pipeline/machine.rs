@@ -388,8 +388,10 @@ impl ContainerStateMachine {
             .or_insert_with(|| StoreError::new(code, &text));
         let container = ContainerId(request.container_id.cast_unsigned());
         self.dispatcher.backlog.add_failure(self.group, container, code);
+        let cause = self.dispatcher.store.get(container);
+        let cause = cause.and_then(|it| Some(format!(": {}", it.doubt()?))).unwrap_or_default();
         self.fail(format!(
-            "container {} command {}: {}: {text}",
+            "container {} command {}: {}: {text}{cause}",
             request.container_id,
             request.cmd_type,
             code.as_str_name()
