@@ -6,6 +6,7 @@ import os
 import pathlib
 import random
 import re
+import shutil
 import time
 from collections.abc import Iterator
 
@@ -28,6 +29,8 @@ SYNCS_PER_REQUEST_MAX = 40
 SYNCS_PER_START_MAX = 60
 # Of each sync. A few in a row outlast the shortest timeouts, but one does not look like a frozen disk.
 SLOW_STORAGE_SECONDS = 0.3
+# With less free space, a daemon reports its disk as full.
+FULL_BYTES = 64 << 20
 
 
 class Disks(Fault):
@@ -100,7 +103,12 @@ class Disks(Fault):
         self.expect_errors(names, logs.DISK_FULL)
         with self.hitting(f"full disk with {left} bytes left", names, self.stall_without(names) + HEARTBEAT_SECONDS, kind="disk"):
             disk.fill(left)
-            self.hold(names if left < 64 << 20 else [], duration(choice), DISK_NOTICE_SECONDS)
+            end = time.monotonic() + duration(choice)
+            with self.impairing(names, DISK_NOTICE_SECONDS):
+                # The deletion of blocks may end the shortage early.
+                while time.monotonic() < end and shutil.disk_usage(disk.point).free < FULL_BYTES:
+                    time.sleep(0.1)
+            time.sleep(max(0, end - time.monotonic()))
             disk.empty()
             # SCM learns of the space with the next report.
             time.sleep(HEARTBEAT_SECONDS)
