@@ -41,6 +41,7 @@ class Crashes(Fault):
             self.site.down(name)
             # For `status`, a gateway that was stopped is a problem only if it was the last of its kind.
             has_twin = name in self.site.gateways and any(kind(it) == kind(name) for it in self.site.gateways if it != name)
+            has_twin |= kind(name) == "s3g" and "embedded-s3" in self.run.features
             self.hold([] if has_twin else [name], duration(choice))
             self.start_again([name], choice)
 

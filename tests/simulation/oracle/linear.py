@@ -71,7 +71,9 @@ class Linearizer:
 
     def guess(self) -> Tree:
         """One of the possible trees, from which to choose arguments. It is the only one if no call is pending and none was lost."""
-        return dict(max((sorted(world.tree) for world in self.worlds), key=len))
+        # The order of the set depends on memory addresses, so it must not break ties: a replay would differ.
+        trees = (sorted(world.tree) for world in self.worlds)
+        return dict(max(trees, key=lambda tree: (len(tree), [(path, content is None, content or b"") for path, content in tree])))
 
     def check(self, perform: Callable[[], object], *steps: Step, is_read: bool = False) -> Any:
         """Performs a call, and returns its result or `REFUSED`."""

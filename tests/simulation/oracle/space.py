@@ -61,9 +61,9 @@ def has_open_keys(run: Run) -> bool:
 def shorten_expiry(run: Run) -> None:
     site = run.site
     converts = any(step.action.endswith(".convert") for step in run.plan.steps) or "erasure-coding" in run.features
-    # The blocks that a merge of appends has replaced wait like those of a conversion.
-    may_merge = "ozone.fs.hsync.enabled" in site.settings
-    if run.roll_backs or converts or may_merge or has_open_keys(run):
+    # The blocks that a merge of appends or a truncate has replaced wait like those of a conversion.
+    may_replace = "ozone.fs.hsync.enabled" in site.settings or "webhdfs" in run.features
+    if run.roll_backs or converts or may_replace or has_open_keys(run):
         with run.disturbance("restart with a short expiry", OUTAGE):
             site.down(*(oms := [name for name in site.oms if name in site.processes]))
             site.configure_all(SHORT_EXPIRY)
