@@ -167,3 +167,14 @@ def test_an_om_that_starts_before_scm_hands_out_no_block_without_a_token(cluster
             cluster.up(*cluster.scms)
             read.result()
     assert not [name for name in cluster.oms if "failed to issue block tokens" in cluster.log(name)]
+
+
+def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(clusters: Clusters) -> None:
+    """The gateway keeps the block for a minute, and a pipeline of one has no other member to ask."""
+    cluster = deployed(clusters, {"ozone.server.default.replication": 1, "ozone.server.default.replication.type": "RATIS"})
+    cluster.start_with_objects(secure=False).add_gateway(secure=False)
+    cluster.objects.put_s3(100)
+    for machine in MACHINES:
+        cluster.network.change_address(machine)
+        time.sleep(17)
+    assert seconds_of(lambda: cluster.objects.put_s3(100)) < 2

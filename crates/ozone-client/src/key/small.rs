@@ -31,6 +31,8 @@ pub const BUFFERED_BYTES_MAX: usize = SHORT_CHUNK_BYTES;
 /// The age after which a reserved block is discarded, because its container may have been closed. A client that writes two keys
 /// within this time is expected to write more, and reserves blocks.
 const FRESH: Duration = Duration::from_secs(60);
+/// How long the pipeline of a reserved block may be silent before the Ozone Manager is asked for a current location.
+const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// The maximum number of reserved blocks per user and bucket.
 const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
@@ -226,9 +228,16 @@ impl SmallKey {
 
     async fn put(&mut self) -> Result<Put, ClientError> {
         let mut writer = BlockWriter::new(&self.client.blocks, &self.block.location)?;
-        let written = match writer.write_chunk(Chunk::from(&*self.data), true).await {
-            Ok(()) => writer.finish_on_majority().await,
-            Err(error) => Err(error),
+        let write = async {
+            writer.write_chunk(Chunk::from(&*self.data), true).await?;
+            writer.finish_on_majority().await
+        };
+        let nodes = self.block.location.pipeline.as_ref().map_or(&[][..], |it| &it.nodes);
+        let written = tokio::select! {
+            biased;
+            written = write => written,
+            // Nothing is excluded, since the datanode may only have moved.
+            () = self.client.blocks.until_all_silent(nodes, SILENCE_MAX) => return Ok(Put::MustOpen),
         };
         let written = match written {
             Ok(written) => written,
