@@ -32,6 +32,8 @@ LOST_REPLIES_SECONDS = 23
 FREEING_SECONDS = 200
 # So many clients send a write to a leader that has just lost its followers.
 CROWD = 40
+# Repairs within 500 s count as simultaneous, so the former members would not give way. The rest is for the steps after a repair.
+SIMULTANEOUS_SECONDS = 600
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
@@ -314,7 +316,7 @@ class Restores(Procedure):
         with self.run.disturbance(f"{what} ({' '.join(names)})", OUTAGE) as disturbance:
             disturbance.daemons = names
             yield
-            self.restored = time.monotonic()
+            previous, self.restored = self.restored, time.monotonic()
             gateways = [*(site.datanodes if "ozonide.s3.embedded" in site.settings else []), *site.gateways]
             restarted = gateways if what == "rebuild" and kind(names[-1]) == "om" else []
             if site.key_file.exists() and kind(names[0]) == "scm" and what != "recovery":
@@ -325,7 +327,8 @@ class Restores(Procedure):
             self.await_ready(*names, *restarted)
             self.until("status is not CRITICAL", lambda: self.truth.look()["status"] != "CRITICAL")
         with self.run.disturbance(f"replacement ({' '.join(peers)})", self.stall_without(peers[:1]), recovery=0):
-            if former := [name for name in peers if site.files(name) and choice.random() < 0.8]:
+            former = [name for name in peers if site.files(name) and choice.random() < 0.8]
+            if former and not (previous and self.restored - previous < SIMULTANEOUS_SECONDS):
                 self.let_return(former, names)
             self.replace(choice, peers)
             self.await_ready(*site.daemons)
