@@ -11,6 +11,8 @@ use crate::{Core, Millis, Rules};
 
 /// The maximum containers or pipelines listed as samples in a rule's status text.
 const SAMPLES_MAX: usize = 5;
+/// How long a restored SCM waits for further datanodes that may have its unreported containers. Running ones register in half of that.
+const RESTORED_WAIT_MS: Millis = 60_000;
 const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
 
 /// The state of safe mode, and the progress towards leaving it.
@@ -24,6 +26,8 @@ pub struct SafeMode {
     machine_ready: bool,
     /// Whether two datanodes suffice, because the third of three is away.
     is_degraded: bool,
+    /// How many datanodes have registered, and when the last one did.
+    registered: (usize, Millis),
     ratis: Containers,
     ec: Containers,
     /// RATIS/THREE pipelines that were open at start.
@@ -150,6 +154,22 @@ impl Core {
         }
     }
 
+    /// Stops waiting for containers that the lost history may have deleted. They count as missing until the hold is released, and
+    /// nothing is deleted before that, so writes need not wait.
+    fn forget_unreported_after_restore(&mut self, now: Millis) {
+        let SafeMode { registered: (count, since), pre_checked, ratis, ec, .. } =
+            &mut self.safe_mode;
+        if *count != self.nodes.len() {
+            (*count, *since) = (self.nodes.len(), now);
+        }
+        if *pre_checked && now >= *since + RESTORED_WAIT_MS && self.ledger.holds_for_lost_history()
+        {
+            for kind in [ratis, ec] {
+                kind.total -= std::mem::take(&mut kind.missing).len();
+            }
+        }
+    }
+
     /// Counts a reported replica towards the container rules of safe mode.
     pub(crate) fn safe_mode_container_reported(&mut self, id: ContainerId) {
         if !self.safe_mode.active || self.safe_mode.ratis.missing.remove(&id) {
@@ -178,6 +198,7 @@ impl Core {
             return;
         }
         self.forget_deleted();
+        self.forget_unreported_after_restore(now);
         self.safe_mode.is_degraded = self.rules.safe_mode_datanodes_min == THREE.required_nodes()
             && self.can_start_degraded(now);
         if !self.safe_mode.pre_checked && self.datanode_rule().holds {

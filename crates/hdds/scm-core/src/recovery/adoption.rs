@@ -154,7 +154,12 @@ impl Ledger {
             && container.was_reported()
             && !container.suppressed
             && !matches!(container.state, ContainerState::Deleting | ContainerState::Deleted)
-            && self.own_hold().is_some_and(|hold| hold.is_for_lost_history())
+            && self.holds_for_lost_history()
+    }
+
+    /// Whether the hold that a restore, recovery or rebuild of SCM begins is still in force.
+    pub(crate) fn holds_for_lost_history(&self) -> bool {
+        self.own_hold().is_some_and(|hold| hold.is_for_lost_history())
     }
 
     /// The adopted containers that still exist.

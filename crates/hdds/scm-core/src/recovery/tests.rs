@@ -432,6 +432,28 @@ fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mod
 }
 
 #[test]
+fn only_a_restored_scm_stops_waiting_for_a_container_once_no_further_datanode_registers() {
+    for is_restored in [true, false] {
+        let Deleting { mut world, .. } = Deleting::new();
+        if is_restored {
+            let mut batch = Batch::default();
+            world.core.ledger.skip_lost_history(world.now, &mut batch).unwrap();
+            world.store.write(batch, Durability::Memory).unwrap();
+        }
+        let mut world = world.restart();
+        (1..=3).for_each(|node| world.register(node));
+        world.open_pipelines();
+        world.pass(40_000);
+        world.register(4);
+        for expected in [true, !is_restored] {
+            world.pass(40_000);
+            world.beat(&world.heartbeat(1));
+            assert_eq!(world.core.safe_mode.is_active(), expected, "restored: {is_restored}");
+        }
+    }
+}
+
+#[test]
 fn a_window_keeps_each_deleted_block_for_its_length_and_little_longer() {
     let mut it = Deleting::new();
     it.world.command(Command::Retain(Retain { service: Some("om".to_owned()), window_ms: 10_000 }));
