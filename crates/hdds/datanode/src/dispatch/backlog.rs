@@ -12,7 +12,7 @@ use hdds_proto::datanode::{ContainerCommandRequestProto as Request, DatanodeBloc
 use hdds_types::ContainerId;
 use multiraft::{GroupId, LogProgress};
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use tokio::time::{Instant, sleep};
 
 use super::scans::checksum_error;
@@ -34,6 +34,8 @@ pub(crate) struct Backlog {
     progress: OnceLock<(Box<ProgressOf>, Instant)>,
     /// Containers to which an entry of this pipeline failed to apply.
     failed: Mutex<FxHashMap<ContainerId, GroupId>>,
+    /// Pipelines whose Raft group has failed here, while their other members can answer.
+    stopped: Mutex<FxHashSet<GroupId>>,
 }
 
 impl Backlog {
@@ -46,7 +48,16 @@ impl Backlog {
         }
     }
 
+    /// Reads go on waiting for a sole member, since SCM removes its pipeline at once and nobody else has the data.
+    pub(crate) fn add_stopped_group(&self, pipeline: GroupId) {
+        let progress = self.progress.get().and_then(|(progress, _)| progress(pipeline));
+        if progress.is_some_and(|it| !it.is_alone) {
+            self.stopped.lock().insert(pipeline);
+        }
+    }
+
     pub(crate) fn remove_pipeline(&self, pipeline: GroupId) {
+        self.stopped.lock().remove(&pipeline);
         self.failed.lock().retain(|_, it| *it != pipeline);
     }
 }
@@ -144,8 +155,10 @@ impl Dispatcher {
         mut is_applied: impl FnMut(GroupId) -> bool,
     ) -> bool {
         while self.has_backlog(id, &mut is_applied) {
-            // Only the removal of the pipeline retries a failed entry.
-            if Instant::now() >= deadline || self.backlog.failed.lock().contains_key(&id) {
+            // Only the removal of the pipeline retries a failed entry, or applies the log of a failed group.
+            let may_end =
+                |group| !self.backlog.stopped.lock().contains(&group) || is_applied(group);
+            if Instant::now() >= deadline || self.has_backlog(id, may_end) {
                 return false;
             }
             sleep(POLL_INTERVAL).await;

@@ -694,6 +694,7 @@ impl StateMachine for ContainerStateMachine {
     }
 
     fn failed(&self, reason: &str) {
+        self.dispatcher.backlog.add_stopped_group(self.group);
         self.fail(reason.to_owned());
     }
 
