@@ -169,12 +169,13 @@ def test_an_om_that_starts_before_scm_hands_out_no_block_without_a_token(cluster
     assert not [name for name in cluster.oms if "failed to issue block tokens" in cluster.log(name)]
 
 
-def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(clusters: Clusters) -> None:
-    """The gateway keeps the block for a minute, and a pipeline of one has no other member to ask."""
-    cluster = deployed(clusters, {"ozone.server.default.replication": 1, "ozone.server.default.replication.type": "RATIS"})
+@pytest.mark.parametrize(("replicas", "moved"), [(1, MACHINES), (3, MACHINES[:2]), (3, MACHINES[1:])])
+def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(clusters: Clusters, replicas: int, moved: tuple[str, ...]) -> None:
+    """The gateway keeps the block for a minute."""
+    cluster = deployed(clusters, {"ozone.server.default.replication": replicas, "ozone.server.default.replication.type": "RATIS"})
     cluster.start_with_objects(secure=False).add_gateway(secure=False)
     cluster.objects.put_s3(100)
-    for machine in MACHINES:
+    for machine in moved:
         cluster.network.change_address(machine)
         time.sleep(17)
-    assert seconds_of(lambda: cluster.objects.put_s3(100)) < 2
+    assert seconds_of(lambda: cluster.objects.put_s3(100)) < 1

@@ -115,17 +115,7 @@ impl Datanodes {
 
     /// Completes once one of `nodes` has been silent for `time`.
     pub(crate) async fn until_silent(&self, nodes: &[Node], time: Duration) {
-        self.until_silent_count(nodes, 1, time).await;
-    }
-
-    /// Completes once all of `nodes` have been silent for `time`. Use it to give up a location that may be out of date.
-    pub async fn until_all_silent(&self, nodes: &[Node], time: Duration) {
-        self.until_silent_count(nodes, nodes.len(), time).await;
-    }
-
-    async fn until_silent_count(&self, nodes: &[Node], count: usize, time: Duration) {
-        let is_silent = |node: &&Node| self.silence(node).is_some_and(|own| own >= time);
-        while nodes.iter().filter(is_silent).count() < count {
+        while !nodes.iter().any(|node| self.silence(node).is_some_and(|own| own >= time)) {
             sleep(PROBE_AFTER).await;
             nodes.iter().for_each(|node| self.probe(node));
         }

@@ -31,8 +31,9 @@ pub const BUFFERED_BYTES_MAX: usize = SHORT_CHUNK_BYTES;
 /// The age after which a reserved block is discarded, because its container may have been closed. A client that writes two keys
 /// within this time is expected to write more, and reserves blocks.
 const FRESH: Duration = Duration::from_secs(60);
-/// How long the pipeline of a reserved block may be silent before the Ozone Manager is asked for a current location.
-const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// After this time, a write gives up its reserved block if a datanode is silent: the Ozone Manager has newer locations.
+const WRITE_WAIT_MIN: Duration = Duration::from_millis(500);
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum number of reserved blocks per user and bucket.
 const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
@@ -233,11 +234,18 @@ impl SmallKey {
             writer.finish_on_majority().await
         };
         let nodes = self.block.location.pipeline.as_ref().map_or(&[][..], |it| &it.nodes);
+        let is_stuck = async {
+            tokio::time::sleep(WRITE_WAIT_MIN).await;
+            // The writer probes them while it waits.
+            while !nodes.iter().any(|node| self.client.blocks.is_silent(node)) {
+                tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
+            }
+        };
         let written = tokio::select! {
             biased;
             written = write => written,
             // Nothing is excluded, since the datanode may only have moved.
-            () = self.client.blocks.until_all_silent(nodes, SILENCE_MAX) => return Ok(Put::MustOpen),
+            () = is_stuck => return Ok(Put::MustOpen),
         };
         let written = match written {
             Ok(written) => written,
