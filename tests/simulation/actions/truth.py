@@ -14,7 +14,7 @@ from tests.simulation.clients.s3 import TIMEOUT_SECONDS
 from tests.simulation.oracle import status
 from tests.simulation.oracle.closing import STAYS_OPEN, Closings
 from tests.simulation.oracle.history import History, Write
-from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX, Disturbance
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.site import kind
 
@@ -48,6 +48,10 @@ class Truth(Feature):
         acknowledged = max(write.began for write in writes if write.ended < math.inf)
         return min((write.began for write in writes if write.began > acknowledged), default=math.inf)
 
+    def is_observable(self, disturbance: Disturbance) -> bool:
+        """The traffic knows only the separate S3 gateway, whose failure is no outage while the embedded ones serve."""
+        return disturbance.is_observable and not ("embedded-s3" in self.run.features and "s3g" in map(kind, disturbance.daemons))
+
     def watch(self, _: random.Random) -> None:
         now = time.monotonic()
         is_stalled = now - self.stalled_since() > status.STALL_SECONDS_MAX - status.RETRY_SECONDS
@@ -66,7 +70,7 @@ class Truth(Feature):
         during = ", ".join(it.what for it in met or disturbances[-1:]) or "no fault"
         for name in [name for name, due in self.run.impaired.items() if due <= asked]:
             status.check_named(report, kind(name), self.site.host(name), during)
-        if not self.run.steps_have_ended.is_set() and all(it.is_observable for it in met or disturbances[-1:]):
+        if not self.run.steps_have_ended.is_set() and all(map(self.is_observable, met or disturbances[-1:])):
             ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
             self.stalls.check(report, asked, self.stalled_since(), ended, during, self.run.latency.slowness(asked))
             self.lapses.check(report, asked, self.stalled_since(), self.run.impaired, during)
