@@ -96,7 +96,7 @@ impl Source for HttpCheckpoints {
         self.machine.directory()
     }
 
-    fn check_leader(&self) -> Result<(), String> {
+    fn check_leader(&self, _: bool) -> Result<(), String> {
         let leads = self.shared.read(|core| core.leader_term.is_some());
         leads.then_some(()).ok_or_else(|| "this SCM is not the leader".to_owned())
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ozone_daemon::archive::Copy;
 use ozone_http::checkpoint::Source;
 
-use crate::raft_handle::RaftHandle;
+use crate::raft_handle::{NOT_READY, RaftHandle};
 use crate::tables::Tables;
 use crate::upgrade::LevelHold;
 
@@ -28,8 +28,11 @@ impl Source for Checkpoints {
         held.into_iter().map(|(_, name)| name).collect()
     }
 
-    fn check_leader(&self) -> Result<(), String> {
-        self.raft.check_leader().map_err(|error| error.message)
+    fn check_leader(&self, is_for_member: bool) -> Result<(), String> {
+        match self.raft.check_leader() {
+            Err(error) if is_for_member && error.class == NOT_READY => Ok(()),
+            checked => checked.map_err(|error| error.message),
+        }
     }
 
     fn checkpoint(&self) -> anyhow::Result<Copy> {

@@ -39,11 +39,12 @@ pub trait Source: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether this member leads.
+    /// Whether this member leads. Unless the checkpoint `is_for_member`, it must also be ready, so that it has applied every
+    /// acknowledged write. A member gets the rest from the log, and a new leader may need that member to become ready.
     ///
     /// # Errors
     /// It does not; the message is for the client.
-    fn check_leader(&self) -> Result<(), String>;
+    fn check_leader(&self, is_for_member: bool) -> Result<(), String>;
 
     /// A checkpoint with every acknowledged write. Blocks on the disk.
     ///
@@ -83,13 +84,13 @@ pub fn routes<S: Source>(source: S) -> Router {
 }
 
 async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> Response {
-    if let Err(message) = source.check_leader() {
-        return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
-    }
     let wanted = match wanted(names, request).await {
         Ok(wanted) => wanted,
         Err(rejection) => return rejection,
     };
+    if let Err(message) = source.check_leader(wanted.snapshots && !wanted.version) {
+        return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
+    }
     let copying = source.clone();
     let copy = move || copying.checkpoint().map(|copy| (copy, copying.backup_files()));
     let copied = tokio::task::spawn_blocking(copy).await;
