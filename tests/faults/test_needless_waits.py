@@ -18,6 +18,7 @@ from tests.harness.machines import BUCKET
 from tests.harness.operated import seconds_of
 from tests.harness.ozonide_hdfs import HSYNC
 from tests.harness.ports import listens
+from tests.simulation.actions.sizes import ShortLogs
 from tests.simulation.clients.hdfs import rpc
 from tests.simulation.clients.hdfs.streams import HdfsWriter
 
@@ -179,3 +180,18 @@ def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(cluste
         cluster.network.change_address(machine)
         time.sleep(17)
     assert seconds_of(lambda: cluster.objects.put_s3(100)) < 1
+
+
+def test_a_new_leader_sends_its_database_to_the_member_without_which_it_cannot_become_ready(clusters: Clusters) -> None:
+    cluster = deployed(clusters, ShortLogs.SETTINGS).start_with_objects(secure=False)
+    leader = cluster.leader("ozoneManagers")
+    behind, successor = (name for name in cluster.oms if name != leader)
+    cluster.crash(behind)
+    for number in range(400):
+        cluster.admin.run("sh", "volume", "create", f"/volume{number}")
+    assert "purge raft log segment" in cluster.log(successor)
+    cluster.crash(leader)
+    cluster.up(behind)
+    assert seconds_of(lambda: cluster.admin.run("sh", "volume", "create", "/after")) < 10
+    assert "installing a snapshot" in cluster.log(behind)
+    cluster.start_missing()
