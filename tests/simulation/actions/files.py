@@ -71,9 +71,16 @@ class Bucket(Linearizer):
         finally:
             self.calls -= share
 
-    def change(self, perform: Callable[[], object], *steps: Step, is_alone: bool = False, must_apply: bool = False) -> None:
+    def change(
+        self,
+        perform: Callable[[], object],
+        *steps: Step,
+        is_alone: bool = False,
+        must_apply: bool = False,
+        unless: Callable[[Tree], bool] | None = None,
+    ) -> None:
         with self.turn(is_alone):
-            if self.is_retired or (must_apply and not self.allows(*steps)):
+            if self.is_retired or (must_apply and not self.allows(*steps)) or (unless and any(unless(dict(it.tree)) for it in self.worlds)):
                 raise Inapplicable
             try:
                 self.check(perform, *steps)
@@ -162,7 +169,12 @@ class Files(Feature):
         def put() -> None:
             require(S3(self.run).call("PUT", bucket.path(path).removeprefix(VOLUME), data, refusals=[400, 404, 409]).status == 200)
 
-        bucket.change(put, (tree.open_new, path, True), (tree.commit, path, True, data))
+        def has_no_file(found: Tree) -> bool:
+            return tree.is_directory(found, path) and all(it is None for it in tree.below(found, path).values())
+
+        # An object takes the name of an implicit directory without files, and `tree` does not know which ones are implicit.
+        steps = (tree.open_new, path, True), (tree.commit, path, True, data)
+        bucket.change(put, *steps, is_alone=tree.is_directory(bucket.guess(), path), unless=has_no_file)
 
     @action(weight=2, covers=["Append"])
     def append(self, choice: random.Random) -> None:
