@@ -48,7 +48,7 @@ impl Backlog {
         }
     }
 
-    /// Reads go on waiting for a sole member, since SCM removes its pipeline at once and nobody else has the data.
+    /// Reads go on waiting for a sole member, since SCM removes its pipeline at once and no other replica has the data.
     pub(crate) fn add_stopped_group(&self, pipeline: GroupId) {
         let progress = self.progress.get().and_then(|(progress, _)| progress(pipeline));
         if progress.is_some_and(|it| !it.is_alone) {

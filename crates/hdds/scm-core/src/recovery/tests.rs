@@ -413,15 +413,23 @@ fn the_keys_never_change_a_container_that_scm_created() {
     assert_eq!(world.replication_of(known).unwrap(), "RATIS/THREE");
 }
 
-#[test]
-fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mode() {
+/// An SCM that has started with its three datanodes, and a closed container that none of them has reported.
+fn started_without_a_container(is_restored: bool) -> (World, ContainerId) {
     let Deleting { mut world, container } = Deleting::new();
-    let mut batch = Batch::default();
-    world.core.ledger.skip_lost_history(world.now, &mut batch).unwrap();
-    world.store.write(batch, Durability::Memory).unwrap();
+    if is_restored {
+        let mut batch = Batch::default();
+        world.core.ledger.skip_lost_history(world.now, &mut batch).unwrap();
+        world.store.write(batch, Durability::Memory).unwrap();
+    }
     let mut world = world.restart();
     (1..=3).for_each(|node| world.register(node));
     world.open_pipelines();
+    (world, container)
+}
+
+#[test]
+fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mode() {
+    let (mut world, container) = started_without_a_container(true);
     assert!(world.core.safe_mode.is_active());
 
     assert_eq!(world.command(Command::Activate(original())).undescribed_containers, [container.0]);
@@ -434,15 +442,7 @@ fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mod
 #[test]
 fn only_a_restored_scm_stops_waiting_for_a_container_once_no_further_datanode_registers() {
     for is_restored in [true, false] {
-        let Deleting { mut world, .. } = Deleting::new();
-        if is_restored {
-            let mut batch = Batch::default();
-            world.core.ledger.skip_lost_history(world.now, &mut batch).unwrap();
-            world.store.write(batch, Durability::Memory).unwrap();
-        }
-        let mut world = world.restart();
-        (1..=3).for_each(|node| world.register(node));
-        world.open_pipelines();
+        let (mut world, _) = started_without_a_container(is_restored);
         world.pass(40_000);
         world.register(4);
         for expected in [true, !is_restored] {
