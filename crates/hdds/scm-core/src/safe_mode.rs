@@ -26,8 +26,6 @@ pub struct SafeMode {
     machine_ready: bool,
     /// Whether two datanodes suffice, because the third of three is away.
     is_degraded: bool,
-    /// How many datanodes have registered, and when the last one did.
-    registered: (usize, Millis),
     ratis: Containers,
     ec: Containers,
     /// RATIS/THREE pipelines that were open at start.
@@ -157,14 +155,11 @@ impl Core {
     /// Stops waiting for containers that the lost history may have deleted. They count as missing until the hold is released, and
     /// nothing is deleted before that, so writes need not wait.
     fn forget_unreported_after_restore(&mut self, now: Millis) {
-        let SafeMode { registered: (count, since), pre_checked, ratis, ec, .. } =
-            &mut self.safe_mode;
-        if *count != self.nodes.len() {
-            (*count, *since) = (self.nodes.len(), now);
-        }
-        if *pre_checked && now >= *since + RESTORED_WAIT_MS && self.ledger.holds_for_lost_history()
+        if self.safe_mode.pre_checked
+            && now >= self.last_registration + RESTORED_WAIT_MS
+            && self.ledger.holds_for_lost_history()
         {
-            for kind in [ratis, ec] {
+            for kind in [&mut self.safe_mode.ratis, &mut self.safe_mode.ec] {
                 kind.total -= std::mem::take(&mut kind.missing).len();
             }
         }
