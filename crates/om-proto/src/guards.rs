@@ -2,6 +2,9 @@
 
 pub use crate::schemas::guards::{Advertisement, Change, Guards, Listed, Query, Response};
 
+/// Begins the `clientId` with which a gateway looks up a bucket for the request of a user.
+pub const BUCKET_LOOKUP: &str = "gateway:";
+
 /// What a gateway or console enforces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]

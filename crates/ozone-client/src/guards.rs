@@ -45,6 +45,14 @@ impl OzoneClient {
         Box::pin(self.om().submit(Extended::ChangeGuards(change).into_request())).await.map(drop)
     }
 
+    /// Returns a client with which an S3 administrator may look up any bucket, also where Ranger does not allow that.
+    #[must_use]
+    pub fn for_bucket_lookups(&self) -> Self {
+        let mut client = self.clone();
+        client.om.looks_up_buckets = true;
+        client
+    }
+
     /// What a gateway with this configuration enforces.
     ///
     /// # Errors

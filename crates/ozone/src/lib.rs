@@ -20,6 +20,8 @@ use std::process::ExitCode;
 
 #[cfg(feature = "daemons")]
 mod background;
+#[cfg(feature = "daemons")]
+pub mod check_migration;
 pub mod cli;
 pub mod completion;
 #[cfg(feature = "daemons")]
@@ -95,6 +97,8 @@ fn execute(cli: Cli) -> ExitCode {
         Command::Freon(args) => leave(load(&global, args)),
         Command::Fs(args) => ozone_fs::run(&global, args),
         Command::Disk(args) => leave(disk::run(&global, args)),
+        #[cfg(feature = "daemons")]
+        Command::CheckMigration(args) => leave(check_migration::run(&global, args)),
         Command::Getconf(args) => leave(getconf::run(&global, &args)),
         Command::Genconf(args) => leave(genconf::run(&args)),
         Command::Admin { args, many } => match args.command {

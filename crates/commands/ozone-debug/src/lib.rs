@@ -17,6 +17,8 @@ mod om;
 #[cfg(feature = "daemons")]
 mod om_entry;
 #[cfg(feature = "daemons")]
+mod ranger;
+#[cfg(feature = "daemons")]
 mod ratis;
 mod replicas;
 #[cfg(feature = "daemons")]
@@ -28,6 +30,8 @@ use serde_json::json;
 
 #[cfg(feature = "daemons")]
 pub use self::datanode::count_packed_blocks;
+#[cfg(feature = "daemons")]
+pub use self::ranger::Files as RangerFiles;
 
 /// `ozone debug`.
 #[derive(Args, Debug)]
@@ -62,6 +66,10 @@ pub enum DebugCommand {
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Log(logs::container::LogCommand),
+    /// Evaluate the policies of Apache Ranger from files
+    #[cfg(feature = "daemons")]
+    #[command(subcommand)]
+    Ranger(ranger::RangerCommand),
     /// Verify and locate the replicas of keys in a running cluster
     #[command(subcommand)]
     Replicas(replicas::ReplicasCommand),
@@ -90,6 +98,8 @@ pub fn run(global: &GlobalArgs, command: DebugCommand) -> Result<(), Failure> {
             let conf = global.configuration()?;
             logs::to_stdout(|out| logs::container::run(&conf, &command, out))
         }
+        #[cfg(feature = "daemons")]
+        DebugCommand::Ranger(command) => logs::to_stdout(|out| ranger::run(&command, out)),
         DebugCommand::Replicas(command) => {
             replicas::run(&Session::new(global.configuration()?, global.verbose), &command)
         }

@@ -31,6 +31,7 @@ struct State {
     /// With the time of the request for them, and how long they are valid from then.
     known: Option<(Guards, Instant, Duration)>,
     is_refreshing: bool,
+    uses_ranger: bool,
     /// What the cluster should store and does not.
     unstored: Option<Change>,
     administrators: HashMap<String, (Instant, bool)>,
@@ -89,6 +90,11 @@ impl GuardWatch {
         strictest.mode(self.0.setting)
     }
 
+    /// Whether the Ozone Managers authorize with Ranger, as of the last [`Self::current`].
+    pub fn uses_ranger(&self) -> bool {
+        self.state().uses_ranger
+    }
+
     /// The mode as it was at most a second ago.
     ///
     /// # Errors
@@ -141,6 +147,9 @@ impl GuardWatch {
         }
         if state.known.as_ref().is_some_and(|(_, other, _)| *other > asked) {
             return Ok(());
+        }
+        if found.guards.is_some() {
+            state.uses_ranger = found.uses_ranger;
         }
         let (guards, kept) = match found.guards {
             // An older member leads for now.

@@ -51,7 +51,7 @@ use crate::rules::rights::links::AuthorizedSource;
 use crate::rules::snapshots::checkpoints::{self};
 use crate::rules::{inheritance, limits, permissions, protected_directories, rights, settlement};
 
-pub use crate::rules::caller::{Caller, Groups};
+pub use crate::rules::caller::{Caller, Groups, Intent};
 pub use crate::rules::transaction::{Effect, Transaction};
 pub use adopt::adopt;
 pub use prefetch::prefetch;

@@ -38,6 +38,9 @@ pub(crate) fn serve(
     registry.register(move |records| archive.collect(records));
     let suspension = service.raft.suspension.clone();
     registry.register(move |records| suspension.collect(records));
+    if let Some(ranger) = service.settings.ranger.clone() {
+        registry.register(move |records| ranger.collect(records));
+    }
     registry.register(rpc.source("OzoneManagerService"));
     let (seen, started_ms) = (service.service_list.clone(), now_ms());
     let daemon = Daemon {
@@ -70,7 +73,7 @@ fn diagnosis(service: &Service) -> Router {
     let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
     let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
     let (member, archive) = (service.raft.clone(), service.archive.clone());
-    let clock = service.settings.clock.clone();
+    let (clock, ranger) = (service.settings.clock.clone(), service.settings.ranger.clone());
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
         if member.accepts_writes() {
@@ -78,6 +81,7 @@ fn diagnosis(service: &Service) -> Router {
         }
         findings.extend(history.finding());
         findings.extend(clock.finding());
+        findings.extend(ranger.iter().flat_map(|it| it.findings()));
         let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
         if !mismatches.is_empty() {
             // Only a call to SCM clears a cluster id mismatch, and an idle OM makes none.
@@ -110,6 +114,7 @@ fn readiness(service: &Service) -> Probe {
     let (raft, buffer) = (service.raft.clone(), service.tables.buffer.clone());
     let (node, upgrade) = (service.settings.node.clone(), service.upgrade.clone());
     let security = service.access.secured.as_ref().map(|it| it.security.clone());
+    let ranger = service.settings.ranger.clone();
     health::probe(move || {
         let Some(info) = raft.server.info(raft.group) else {
             return Err("its Raft group has stopped".to_owned()).into();
@@ -121,6 +126,9 @@ fn readiness(service: &Service) -> Probe {
         let state = state.and_then(|role| match &security {
             Some(security) if security.lacks_signing_key() => {
                 Err("waiting for SCM to send the key for block tokens".to_owned())
+            }
+            _ if ranger.as_ref().is_some_and(|it| !it.has_policies()) => {
+                Err("waiting for policies from Ranger Admin".to_owned())
             }
             _ => Ok(role),
         });

@@ -51,15 +51,14 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
         self.raft.await_readable(ReadLease::of(&request)).await?;
-        let (service, user, principal) =
-            (self.clone(), context.user.clone(), context.principal.clone());
+        let (service, context) = (self.clone(), context.clone());
         let is_slow = query.is_slow();
         let answer = move || {
             let Service { tables, access, raft, .. } = &*service;
             let flushed =
                 if query.needs_flush() { tables.buffer.write_for_usage() } else { Ok(()) };
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
-            let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
+            let (agreed, caller) = (tables.agreed(), access.sender(&request, &context));
             let mut reply = command::reply_to(&request);
             match flushed.map_err(Failure::Store).and_then(|()| {
                 command::inode::read(&query, &Namespace::new(&cache, &agreed), &caller)

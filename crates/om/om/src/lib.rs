@@ -18,6 +18,7 @@ mod admin;
 mod allocator;
 mod archive;
 mod audit;
+mod authorizer;
 mod balance;
 mod blocks;
 mod clock;
@@ -75,6 +76,7 @@ mod users;
 mod vault;
 mod write_metrics;
 
+pub use authorizer::AuthorizerClass;
 pub use ha::empty::choose_start;
 pub use init::{Initialized, init};
 pub use om_core::FeatureLevel;

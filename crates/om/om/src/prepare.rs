@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use hadoop_rpc::server::CallContext;
 use om_core::command::identity::grants;
+use om_core::command::{Caller, Intent};
 use om_core::leader::{self, Needs};
 use om_core::{Failure, FeatureLevel, OmError, Operation, command};
 use om_proto::{OmRequest, Status};
@@ -38,6 +40,14 @@ pub(crate) struct Preparer {
     pub key_provider: Option<Arc<KeyProvider>>,
 }
 
+/// Who wants a write.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    Client(&'a CallContext),
+    /// A service of the OM, as this user.
+    Service(&'a str),
+}
+
 /// What the leader keeps until a request is applied.
 #[derive(Default)]
 pub(crate) struct Prepared {
@@ -50,24 +60,26 @@ impl Preparer {
     /// Makes a request ready for the log.
     pub async fn prepare(
         &self,
-        user: &str,
-        principal: &str,
+        origin: Origin<'_>,
         operation: &mut Operation,
         request: &mut OmRequest,
     ) -> Result<Prepared, OmError> {
-        self.prepare_with(user, principal, operation, request, None).await
+        self.prepare_with(origin, operation, request, None).await
     }
 
     /// Prepares a request for the log, using the client's `reserved` block, if any, instead of a
     /// new one.
     pub async fn prepare_with(
         &self,
-        user: &str,
-        principal: &str,
+        origin: Origin<'_>,
         operation: &mut Operation,
         request: &mut OmRequest,
         reserved: Option<&Reserved>,
     ) -> Result<Prepared, OmError> {
+        let user = match origin {
+            Origin::Client(context) => &*context.user,
+            Origin::Service(user) => user,
+        };
         stamp_layout_version(request);
         self.upgrade.check(request)?;
         agreement::check_members(&self.membership, &self.tables, request).await?;
@@ -77,7 +89,10 @@ impl Preparer {
         }
         self.access.groups.resolve(user).await;
         self.settings.clock.catch_up().await;
-        let caller = self.access.sender(request, user, principal);
+        let caller = match origin {
+            Origin::Client(context) => self.access.sender(request, context),
+            Origin::Service(user) => Caller { intent: Intent::Service, ..self.access.caller(user) },
+        };
         let term = self.raft.term();
         let needs = self.tables.look(|ns| leader::prepare(operation, request, ns, &caller, term));
         let Needs { blocks: wanted, quota, lengths } = needs.map_err(Failure::into_error)?;

@@ -21,8 +21,7 @@ impl Service {
         self.raft.check_leader()?;
         self.raft.await_readable(ReadLease::of(request)).await?;
         let cache = self.tables.current.open().ok_or_else(|| self.raft.installing())?;
-        let (agreed, caller) =
-            (self.tables.agreed(), self.access.sender(request, &context.user, &context.principal));
+        let (agreed, caller) = (self.tables.agreed(), self.access.sender(request, context));
         Ok(match read(&Namespace::new(&cache, &agreed), &caller) {
             Ok(result) => {
                 let mut reply = command::reply_to(request);

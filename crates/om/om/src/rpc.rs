@@ -343,7 +343,7 @@ impl Service {
     async fn resolve_explained_users(&self, context: &CallContext, request: &OmRequest) {
         let groups = RecordedUsers::beside(&context.user, &self.access.groups);
         self.tables.look(|ns| {
-            let caller = self.access.sender(request, &context.user, &context.principal);
+            let caller = self.access.sender(request, context);
             drop(command::read(request, ns, &command::Caller { groups: &groups, ..caller }));
         });
         let users = groups.into_others();
@@ -414,7 +414,7 @@ impl Service {
         request: &OmRequest,
     ) -> Result<Bytes, RpcError> {
         let answer = {
-            let caller = self.access.sender(request, &context.user, &context.principal);
+            let caller = self.access.sender(request, context);
             let agreed = self.tables.agreed();
             let namespace = Namespace::new(tables, &agreed);
             let snapshot = view.map(|view| namespace.with_view(view));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use hadoop_auth::Login;
 use hadoop_rpc::sasl::TokenPasswords;
 use hadoop_rpc::server::{LocalServer, Protocol, RpcServer, ServerSettings};
@@ -72,6 +72,8 @@ pub struct Om {
     background: Vec<JoinHandle<()>>,
     /// Stops after the last write.
     archiving: (DropGuard, JoinHandle<()>),
+    /// Stops after the last request.
+    ranger: Option<ranger_plugin::Running>,
 }
 
 /// An OM that takes part in its Raft group, and has no ports for clients yet.
@@ -130,6 +132,10 @@ impl Om {
             History::new(conf, settings.clone(), storage.installer.tables.clone(), cluster_id);
         let history = Arc::new(history?);
         history.check_at_start().await?;
+        // Before it can become the leader, since this may wait for Ranger Admin.
+        let ranger = OptionFuture::from(settings.ranger.as_ref().map(|it| it.start(conf)))
+            .await
+            .transpose()?;
         let raft = storage.start_raft(&settings, cluster_id, address, tls, start);
         let raft = Arc::new(raft.await?);
         let stop = CancellationToken::new();
@@ -140,7 +146,7 @@ impl Om {
             stop.cancel();
             opened.raft.server.shutdown().await;
         }
-        started
+        started.map(|om| Self { ranger, ..om })
     }
 
     /// Opens the ports and starts the background services.
@@ -197,7 +203,7 @@ impl Om {
             tasks::spawn(service.archive.clone().run(stop_archive)),
         );
         let (machine, stop) = (storage.machine.clone(), stop.clone());
-        Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving })
+        Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving, ranger: None })
     }
 
     /// The ids of its service and of this member.
@@ -263,6 +269,7 @@ impl Om {
             grpc.ended().await;
         }
         self.http.shutdown().await;
+        OptionFuture::from(self.ranger.map(ranger_plugin::Running::stop)).await;
         // A background service may be blocked on an unreachable SCM.
         let deadline = tokio::time::Instant::now() + SERVICES_STOP_TIMEOUT;
         for mut task in self.background {
@@ -458,7 +465,11 @@ fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<Joi
             service.archive.clone(),
             stop.clone(),
         )),
-        tasks::spawn(raft.clone().give_way_without_disk(tables.current.clone(), stop.clone())),
+        tasks::spawn(raft.clone().give_way_while_unfit(
+            tables.current.clone(),
+            service.settings.ranger.clone(),
+            stop.clone(),
+        )),
     ];
     if let Some(provider) = service.preparer.key_provider.clone() {
         tasks.push(tasks::spawn(encryption::warm_up(provider, tables.clone(), stop.clone())));

@@ -20,6 +20,7 @@ use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::archive::ArchiveSettings;
+use crate::authorizer::Authorization;
 use crate::database::CACHE_BYTES_SMALL;
 use crate::encryption;
 use crate::grpc::GrpcSettings;
@@ -39,6 +40,8 @@ pub struct Settings {
     pub node: String,
     /// All Ozone Managers of the service, this one among them.
     pub(crate) members: Vec<Member>,
+    /// Set if Ranger authorizes requests. The rules refer to it too.
+    pub(crate) ranger: Option<Arc<ranger_plugin::Plugin>>,
     /// `ozone.om.address[.<service>.<node>]`, default port 9862: where clients call.
     pub rpc: HostPort,
     /// The settings of the gRPC port, or `None` if it is disabled.
@@ -167,7 +170,8 @@ impl Settings {
         };
         let seconds =
             |key: &str, default: u64, unit| conf.duration(key, Duration::from_secs(default), unit);
-        let rules = rules(conf, encryption.address.is_some())?;
+        let authorization = Authorization::read(conf)?;
+        let rules = rules(conf, &authorization, encryption.address.is_some())?;
         let archive = ArchiveSettings::read(conf, &directory, rules.agreed.default_replication)?;
         Ok(Self {
             rpc,
@@ -203,6 +207,7 @@ impl Settings {
             directory_mode: ozone_daemon::permissions::mode(conf, "ozone.om.db.dirs.permissions")?,
             raft: Tuning::read(conf)?,
             rules,
+            ranger: authorization.ranger,
             encryption,
             location_cache_entries: conf
                 .integer("ozone.om.container.location.cache.size", 100_000)?,
@@ -275,43 +280,6 @@ fn own_key(conf: &Configuration, key: &str, service: &str, node: &str) -> String
     if conf.is_set(&own) { own } else { key.to_owned() }
 }
 
-/// Whether requests are authorized. As in Java Ozone, that takes a secure cluster: elsewhere a client can claim any name.
-fn acls_enforced(conf: &Configuration) -> anyhow::Result<bool> {
-    if !conf.boolean("ozone.acl.enabled", false)?
-        || !conf.boolean("ozone.authorization.enabled", true)?
-    {
-        return Ok(false);
-    }
-    let is_enforced = conf.boolean("ozone.security.enabled", false)?
-        || conf.boolean("ozone.test.authorization.enabled", false)?;
-    if !is_enforced {
-        tracing::warn!(
-            "ozone.acl.enabled has no effect without ozone.security.enabled: the Ozone Manager enforces neither ACLs nor policies"
-        );
-    }
-    if is_enforced && !native_authorizer(conf)? {
-        tracing::warn!(
-            "ozone.acl.enabled is set, but ozone.acl.authorizer.class allows every user everything; set it to OzoneNativeAuthorizer"
-        );
-    }
-    Ok(is_enforced)
-}
-
-/// Whether `ozone.acl.authorizer.class` selects the native authorizer instead of the permissive
-/// one.
-fn native_authorizer(conf: &Configuration) -> anyhow::Result<bool> {
-    let key = "ozone.acl.authorizer.class";
-    let permissive = "org.apache.hadoop.ozone.security.acl.OzoneAccessAuthorizer";
-    let class = conf.string(key, permissive)?;
-    match class.rsplit('.').next() {
-        Some("OzoneNativeAuthorizer") => Ok(true),
-        Some("OzoneAccessAuthorizer") => Ok(false),
-        _ => Err(conf
-            .malformed(key, &class, "OzoneNativeAuthorizer or OzoneAccessAuthorizer")
-            .into()),
-    }
-}
-
 /// Reads administrators from the keys `users` and `groups`, and adds the OM's own user.
 fn admins(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Admins> {
     let Admins { mut users, groups } = named(conf, users, groups)?;
@@ -350,7 +318,11 @@ fn milliseconds(conf: &Configuration, key: &str, default_seconds: u64) -> anyhow
     Ok(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
+fn rules(
+    conf: &Configuration,
+    authorization: &Authorization,
+    key_provider: bool,
+) -> anyhow::Result<Rules> {
     let default = Rules::default();
     let kind = conf.string("ozone.server.default.replication.type", "RATIS")?;
     let key = "ozone.server.default.replication";
@@ -397,8 +369,8 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         recon: conf
             .get("ozone.recon.kerberos.principal")?
             .and_then(|principal| principal.split(['/', '@']).next().map(str::to_owned)),
-        acls_enforced: acls_enforced(conf)?,
-        native_authorizer: native_authorizer(conf)?,
+        acls_enforced: authorization.is_enforced,
+        authorizer: authorization.authorizer.clone(),
         key_provider,
         hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
             && conf.boolean("ozone.hbase.enhancements.allowed", false)?,

@@ -30,7 +30,7 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use crate::parts::Service;
-use crate::prepare::Prepared;
+use crate::prepare::{Origin, Prepared};
 use crate::reserved_blocks::{Reserved, Taken};
 use crate::submit::{encode, error_response};
 
@@ -119,9 +119,9 @@ impl Service {
         mut request: Box<OmRequest>,
         taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
-        let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
+        let (user, begun) = (&context.user, Instant::now());
         let (mut create, _prepared) =
-            match self.open_with(user, principal, &mut request, &taken.block).await {
+            match self.open_with(context, &mut request, &taken.block).await {
                 Ok(create) => create,
                 Err(error) => return Ok(error_response(&request, error)),
             };
@@ -157,8 +157,7 @@ impl Service {
     /// The request that opens the key of a commit with a reserved block, ready for the log.
     async fn open_with(
         &self,
-        user: &str,
-        principal: &str,
+        context: &CallContext,
         request: &mut OmRequest,
         reserved: &Reserved,
     ) -> Result<(Box<OmRequest>, Prepared), OmError> {
@@ -174,8 +173,7 @@ impl Service {
         let prepared = self
             .preparer
             .prepare_with(
-                user,
-                principal,
+                Origin::Client(context),
                 &mut Operation::Ozone(Type::CreateKey),
                 &mut create,
                 Some(reserved),

@@ -55,8 +55,7 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
         self.raft.await_readable(ReadLease::of(&request)).await?;
-        let (service, user, principal) =
-            (self.clone(), context.user.clone(), context.principal.clone());
+        let (service, context) = (self.clone(), context.clone());
         let planned = tasks::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
             let flushed = match tables.look(|ns| restore::needs_flush(&query, ns)) {
@@ -64,7 +63,7 @@ impl Service {
                 false => Ok(()),
             };
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
-            let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
+            let (agreed, caller) = (tables.agreed(), access.sender(&request, &context));
             let mut reply = command::reply_to(&request);
             let plan = |()| restore::plan(&query, &Namespace::new(&cache, &agreed), &caller);
             match flushed.and_then(plan) {
@@ -81,13 +80,9 @@ impl Service {
         context: &CallContext,
         request: &OmRequest,
     ) -> Result<Option<(Inside, View)>, Failure> {
-        let inside = self.tables.look(|ns| {
-            inside::enter(
-                request,
-                ns,
-                &self.access.sender(request, &context.user, &context.principal),
-            )
-        })?;
+        let inside = self
+            .tables
+            .look(|ns| inside::enter(request, ns, &self.access.sender(request, context)))?;
         let Some(inside) = inside else { return Ok(None) };
         let checkpoints = self.tables.checkpoints.clone();
         let is_checkpoint = inside.snapshot.is_checkpoint;

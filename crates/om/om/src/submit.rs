@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::command::key::new_blocks::NewBlocks;
-use om_core::command::{self, Caller};
+use om_core::command::{self, Caller, Intent};
 use om_core::conversion::Task;
 pub(crate) use om_core::leader::rejection as error_response;
 use om_core::leader::{self, Leader, Located, RetryKey, Sender, Write, WriteKind};
@@ -20,7 +20,7 @@ use om_proto::{OmRequest, OmResponse, Status};
 
 use crate::allocator::{session_that_ends, session_that_opens};
 use crate::parts::Service;
-use crate::prepare::Prepared;
+use crate::prepare::{Origin, Prepared};
 use crate::raft_handle::{NOT_READY, ReadLease};
 use crate::write_metrics::Counted;
 
@@ -185,8 +185,7 @@ impl Service {
             secured.security.prepare_token(&secured.tokens, context, request)?;
             return Ok((Prepared::default(), None));
         }
-        let (user, principal) = (&context.user, &context.principal);
-        let prepared = self.preparer.prepare(user, principal, operation, request).await?;
+        let prepared = self.preparer.prepare(Origin::Client(context), operation, request).await?;
         let trim = match (*kind, operation.extended(), self.replacer.get()) {
             (WriteKind::Edit, Some(Extended::ChangeInode(change)), Some(replacer)) => {
                 Box::pin(replacer.make_way(change)).await?
@@ -215,7 +214,10 @@ impl Service {
     /// is closed only for a read token, so a user who may read gets one. A gateway does not pass tokens on, so it always does.
     fn may_read_recovered(&self, context: &CallContext, reply: &OmResponse) -> bool {
         let file = reply.recover_lease_response.as_ref().and_then(|it| it.key_info.clone());
-        let caller = Caller { principal: &context.principal, ..self.access.caller(&context.user) };
+        let caller = Caller {
+            intent: Intent::Inquiry,
+            ..self.access.sender(&OmRequest::default(), context)
+        };
         is_trusted_proxy(context)
             || file.is_some_and(|file| {
                 self.tables.look(|ns| rights::check_readable(file, ns, &caller)).is_ok()

@@ -34,14 +34,13 @@ impl Service {
             return Ok(reply(&request, Ok(response)));
         }
         self.raft.await_readable(ReadLease::of(&request)).await?;
-        let (service, user, principal) =
-            (self.clone(), context.user.clone(), context.principal.clone());
+        let (service, context) = (self.clone(), context.clone());
         let answered = tasks::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
             // Flush first, because usage totals cover only flushed rows.
             let flushed = tables.buffer.write_for_usage();
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
-            let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
+            let (agreed, caller) = (tables.agreed(), access.sender(&request, &context));
             let read = |()| om_core::usage::read(&query, &Namespace::new(&cache, &agreed), &caller);
             Ok(reply(&request, flushed.map_err(Failure::Store).and_then(read)))
         });

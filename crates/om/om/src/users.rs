@@ -76,6 +76,10 @@ impl om_core::command::Groups for Groups {
     fn try_include(&self, user: &str, group: &str) -> Option<bool> {
         Some(self.0.try_of(user)?.iter().any(|other| **other == *group))
     }
+
+    fn all(&self, user: &str) -> Option<Arc<[Arc<str>]>> {
+        self.0.try_of(user)
+    }
 }
 
 /// The groups with which the entries of a Java leader are applied: it leaves the ACL of the primary group to each member. A

@@ -167,7 +167,15 @@ impl OmClient {
                 sleep(PROBE_INTERVAL).await;
                 let Some(inner) = weak.upgrade() else { return };
                 let (s3, log_observer, disk_request, origin, job) = Default::default();
-                let client = Self { inner, s3, log_observer, disk_request, origin, job };
+                let client = Self {
+                    inner,
+                    s3,
+                    log_observer,
+                    disk_request,
+                    looks_up_buckets: false,
+                    origin,
+                    job,
+                };
                 if client.follower_serves().await {
                     return;
                 }

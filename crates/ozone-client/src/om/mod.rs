@@ -119,6 +119,8 @@ pub struct OmClient {
     s3: Option<Arc<S3Authentication>>,
     log_observer: Option<LogObserver>,
     pub(crate) disk_request: Option<DiskRequest>,
+    /// It is a gateway's own, and looks up buckets for the requests of its users.
+    pub(crate) looks_up_buckets: bool,
     origin: Option<CallOrigin>,
     job: Option<Arc<Job>>,
 }
@@ -205,6 +207,7 @@ impl OmClient {
             s3: None,
             log_observer: None,
             disk_request: None,
+            looks_up_buckets: false,
             origin: None,
             job: self.job.clone(),
         }
@@ -283,6 +286,7 @@ impl OmClient {
             s3: None,
             log_observer: None,
             disk_request: None,
+            looks_up_buckets: false,
             origin: None,
             job: None,
         })
@@ -413,6 +417,9 @@ impl OmClient {
         request.trace_id = Some(trace::current());
         request.client_id =
             [self.disk_request.map_or("", DiskRequest::prefix), &self.inner.name].concat();
+        if self.looks_up_buckets {
+            request.client_id.insert_str(0, om_proto::guards::BUCKET_LOOKUP);
+        }
         if let Some(origin) = self.origin {
             request.client_id.insert_str(0, &origin.to_string());
         }

@@ -27,7 +27,7 @@ const MISSING: &[(&str, &str, &str)] = &[
     (
         "admin om",
         "snapshot updateranger",
-        "Its snapshots need no defragmentation, and it does not use Ranger",
+        "Its snapshots need no defragmentation, and it does not write tenants to Ranger",
     ),
     ("admin container", "upgrade", "Use that of Apache Ozone 2.2.0 on the stopped datanode"),
     ("repair om snapshot", "chain", "Use that of Apache Ozone 2.2.0 on the stopped Ozone Manager"),

@@ -115,6 +115,9 @@ pub enum Command {
     Recon(GatewayArgs),
     /// Get or set the log levels of a running daemon
     Daemonlog(DaemonlogArgs),
+    /// List what Ozonide would reject or ignore in a Java cluster's configuration and Ranger policies
+    #[cfg(feature = "daemons")]
+    CheckMigration(crate::check_migration::CheckMigrationArgs),
     /// Write a template ozone-site.xml
     Genconf(GenconfArgs),
     /// Print configuration values

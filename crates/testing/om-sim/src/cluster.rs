@@ -100,6 +100,8 @@ impl Servers {
         Caller {
             user,
             principal: user,
+            address: None,
+            intent: om_core::command::Intent::Request,
             policies_evaluated: false,
             rules: &self.rules,
             groups: &NoGroups,
@@ -157,8 +159,12 @@ pub struct Cluster(Arc<Mutex<Servers>>);
 impl Cluster {
     pub fn new(setup: Setup) -> Self {
         RANDOM.set(Rng::new(0));
-        let mut rules =
-            Rules { hsync: true, acls_enforced: true, native_authorizer: true, ..Rules::default() };
+        let mut rules = Rules {
+            hsync: true,
+            acls_enforced: true,
+            authorizer: om_core::rules::Authorizer::Native,
+            ..Rules::default()
+        };
         rules.admins.users = vec![ADMIN.to_owned()];
         rules.s3_admins.users = vec![ADMIN.to_owned()];
         rules.names = Some(Arc::new(Realm));

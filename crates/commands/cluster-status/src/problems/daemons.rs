@@ -58,7 +58,7 @@ impl<'a> Daemons<'a> {
         let network = self.of_network();
         let work =
             self.0.iter().flat_map(|it| of_conversions(it).into_iter().chain(of_schedules(it)));
-        let identities = self.0.iter().flat_map(of_identity);
+        let identities = self.0.iter().flat_map(|it| [of_identity(it), of_ranger(it)].concat());
         identities.chain(disks).chain(network).chain(self.of_clocks()).chain(work).collect()
     }
 
@@ -217,6 +217,59 @@ fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {
             .lasting(Some(it.for_seconds))
     });
     certificates.chain(scms).collect()
+}
+
+fn of_ranger(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let admin = "check Ranger Admin, and `ranger.plugin.ozone.policy.rest.url` and `service.name` in ranger-ozone-security.xml";
+    let describe = |it: &Finding| {
+        let (severity, what, action, advice) = match it.kind {
+            Kind::RangerMissing => (
+                if daemon.is_leader { Severity::Critical } else { Severity::Warning },
+                format!("no Ranger policies: {}", it.error),
+                "as the leader, it denies all requests but those of Ranger's superusers",
+                admin,
+            ),
+            Kind::RangerOutdated => (
+                Severity::Warning,
+                it.error.clone(),
+                "what it downloaded last stays in force",
+                admin,
+            ),
+            Kind::RangerUncached => (
+                Severity::Warning,
+                it.error.clone(),
+                "after a restart it has no current policies until Ranger Admin responds",
+                "make `ranger.plugin.ozone.policy.cache.dir` writable",
+            ),
+            Kind::RangerUnsupported => (
+                Severity::Warning,
+                format!("in Ranger, {}, which is not supported", it.object),
+                "it grants nothing, and a deny that depends on it applies",
+                "change it in Ranger Admin; `ozone check-migration` lists all such cases",
+            ),
+            _ if it.error.is_empty() => (
+                Severity::Warning,
+                format!("no Ranger audit records are sent to {}", it.object),
+                "only Solr, a file and the log get them",
+                "change the destinations in ranger-ozone-audit.xml",
+            ),
+            _ => (
+                Severity::Warning,
+                format!("failed to write Ranger audit records to {}: {}", it.object, it.error),
+                "requests are served; records for Solr are spooled while there is space",
+                "repair that destination",
+            ),
+        };
+        problem(severity, &daemon.subject, &what, action, advice).lasting(Some(it.for_seconds))
+    };
+    let kinds = [
+        Kind::RangerMissing,
+        Kind::RangerOutdated,
+        Kind::RangerUncached,
+        Kind::RangerUnsupported,
+        Kind::RangerAudit,
+    ];
+    kinds.into_iter().flat_map(|kind| daemon.findings.of(kind)).map(describe).collect()
 }
 
 fn of_time(daemon: &Daemon<'_>) -> Vec<Problem> {

@@ -25,6 +25,14 @@ pub(super) fn prepare(
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
     check_enabled(caller)?;
+    // A user who is revoked here would keep the tenant's role there.
+    if caller.rules.ranger().is_some() {
+        let message = format!(
+            "{} is not supported with Ranger, because the Ozone Manager does not change the tenant's roles and policies there",
+            request.cmd_type().as_str_name()
+        );
+        return Err(Failure::new(Status::NotSupportedOperation, message));
+    }
     match request.cmd_type() {
         Type::CreateTenant => create::prepare(request, ns, caller),
         Type::DeleteTenant => delete::prepare(request, ns, caller),

@@ -109,6 +109,8 @@ impl Om {
         let unique_id = 77_000 + self.index;
         Caller {
             user: USER,
+            address: None,
+            intent: crate::command::Intent::Request,
             policies_evaluated: false,
             principal: USER,
             rules: &self.rules,

@@ -1,10 +1,22 @@
 //! Who sends a request.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use om_proto::OzoneAclInfo;
 
 use crate::rules::Rules;
+
+/// Why a caller's permissions are checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Intent {
+    /// A client's request is served.
+    Request,
+    /// Somebody asks what would be allowed, which Ranger's audit does not record.
+    Inquiry,
+    /// A service of the OM acts, such as the trash emptier. Ranger does not bind it.
+    Service,
+}
 
 /// The caller of a request, with the time, unique id and settings that the leader supplies.
 #[derive(Clone, Copy)]
@@ -16,6 +28,10 @@ pub struct Caller<'a> {
     /// The request comes from Ozonide's S3 gateway, which has already evaluated the user's
     /// policies.
     pub policies_evaluated: bool,
+    /// Where the request comes from, which is a gateway's address for the requests of its clients.
+    pub address: Option<IpAddr>,
+    /// Why the permissions are checked.
+    pub intent: Intent,
     /// The settings of this OM.
     pub rules: &'a Rules,
     /// The group lookup of this host.
@@ -66,5 +82,10 @@ pub trait Groups: Sync {
     /// As [`Self::include`], but `None` if the lookup failed. For rules that deny.
     fn try_include(&self, user: &str, group: &str) -> Option<bool> {
         Some(self.include(user, group))
+    }
+
+    /// All groups of a user; `None` if the lookup failed.
+    fn all(&self, user: &str) -> Option<Arc<[Arc<str>]>> {
+        Some(self.primary(user).into_iter().collect())
     }
 }

@@ -1,5 +1,4 @@
-//! Authorizes requests as `OzoneNativeAuthorizer` does, if [`Rules::acls_enforced`] and
-//! [`Rules::native_authorizer`] are set.
+//! Authorizes requests if [`Rules::acls_enforced`] is set: by Ranger (`ranger.rs`), or else as `OzoneNativeAuthorizer` does.
 //!
 //! ```text
 //!  blacklisted             nothing (on the read blacklist: no reads); checked first
@@ -23,6 +22,7 @@ mod modes;
 pub(crate) mod needs;
 mod policies;
 mod properties;
+mod ranger;
 pub(crate) mod users;
 
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes::is_enforced;
 use crate::rows::tables;
-use crate::rules::caller::Caller;
+use crate::rules::caller::{Caller, Intent};
 use crate::rules::operation::Operation;
 
 pub use batches::{denied_keys, denied_renames, denied_versions};
@@ -46,6 +46,7 @@ use gate::Gate;
 use guards::{Guard, guard};
 pub(crate) use modes::{ModeCheck, denied};
 use needs::{Need, needs, on_volume};
+pub use ranger::{Ranger, RangerPlugin};
 pub use users::UserNames;
 
 /// Rights, in the order of their bits.
@@ -134,10 +135,23 @@ pub fn check(
         }
     }
     let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
-    for need in needs(operation, request) {
-        gate.pass(&need)?;
+    let mut needs = needs(operation, request);
+    if gate.ranger.is_some() {
+        if is_lookup_of_gateway(request, caller) {
+            return Ok(());
+        }
+        needs.splice(..0, ranger::of_bucket_properties(request));
     }
+    needs.iter().try_for_each(|need| gate.pass(need))?;
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
+}
+
+/// An S3 gateway needs a bucket's policy for each request, which Java's gateway does not. So no Ranger policy is expected to allow that.
+fn is_lookup_of_gateway(request: &OmRequest, caller: &Caller<'_>) -> bool {
+    request.cmd_type() == Type::InfoBucket
+        && request.client_id.starts_with(om_proto::guards::BUCKET_LOOKUP)
+        && request.s3_authentication.is_none()
+        && caller.rules.is_s3_admin(caller)
 }
 
 /// Authorizes the request inside a [`CheckAccess`] as if the `carrier` had been that request.
@@ -158,6 +172,7 @@ pub fn check_dry_run(
         ));
     };
     request.s3_authentication.clone_from(&carrier.s3_authentication);
+    let caller = &Caller { intent: Intent::Inquiry, ..*caller };
     let ns = &ns.with_link_rule(caller);
     let operation = Operation::Ozone(request.cmd_type());
     confine_to_tenant(&operation, &request, ns, caller.rules)?;
@@ -311,7 +326,7 @@ pub(crate) fn authorize<'n, T>(
     }
     let modes = ModeCheck::new(&gate, bucket, binds)?;
     let result = run(&modes)?;
-    if modes.needs_acls.get() {
+    if modes.needs_acls.get() && gate.ranger.is_none() {
         needs.iter().try_for_each(|need| gate.pass_unless(need, |_, _| Ok(false)))?;
     }
     missing.map(|()| result)
@@ -448,6 +463,9 @@ fn check_reserved(
     let args = request.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref());
     if let Some(args) = args.filter(|args| args.owner_name.is_none()) {
         check_enabled(&args.volume_name, ns, caller)?;
+        if caller.rules.ranger().is_some() && !ranger::is_for_owner(args) {
+            return Ok(());
+        }
         let bucket = ns.bucket_row(&args.volume_name, &args.bucket_name)?;
         let member = crate::rules::tenants::member_of_volume(ns, caller, &args.volume_name)?;
         if bucket.owner.as_deref() != Some(caller.user)
@@ -535,17 +553,20 @@ pub(crate) fn require_links(
 /// # Errors
 /// PERMISSION_DENIED.
 pub fn check_list_all(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
-    match Gate::new(ns, caller) {
-        Some(gate) if !gate.standing(Right::List).unwrap_or(caller.rules.list_all_volumes) => {
-            Err(gate.permission_denied(&on_volume("/", Right::List)))
-        }
-        _ => Ok(()),
-    }
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let is_allowed = match &gate.ranger {
+        Some(ranger) => ranger.allows_on_volume(Right::List, "/", None),
+        None => gate.standing(Right::List).unwrap_or(caller.rules.list_all_volumes),
+    };
+    if is_allowed { Ok(()) } else { Err(gate.permission_denied(&on_volume("/", Right::List))) }
 }
 
 /// Whether a volume appears in the caller's volume listing.
 pub fn lists(ns: &Namespace<'_>, caller: &Caller<'_>, volume: &VolumeInfo) -> bool {
     let Some(gate) = Gate::new(ns, caller) else { return true };
+    if let Some(ranger) = &gate.ranger {
+        return ranger.allows_on_volume(Right::List, &volume.volume, Some(&volume.owner_name));
+    }
     gate.standing(Right::List).unwrap_or_else(|| {
         volume.owner_name == caller.user || gate.granted(&volume.volume_acls, Right::List)
     })

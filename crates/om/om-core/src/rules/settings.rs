@@ -13,6 +13,18 @@ use om_proto::Status;
 use crate::OmError;
 use crate::rows::agreed::Agreed;
 use crate::rules::caller::Caller;
+use crate::rules::rights::Ranger;
+
+/// What decides on requests if authorization is enforced.
+#[derive(Clone, Debug)]
+pub enum Authorizer {
+    /// `OzoneAccessAuthorizer` allows every request.
+    Permissive,
+    /// `OzoneNativeAuthorizer` checks Ozone's ACLs.
+    Native,
+    /// `RangerOzoneAuthorizer` evaluates the policies of Apache Ranger.
+    Ranger(Ranger),
+}
 
 /// A list of users and groups, such as the administrators or a blacklist.
 #[derive(Clone, Debug, Default)]
@@ -113,6 +125,19 @@ impl Rules {
         })
     }
 
+    /// Whether an authorizer checks requests.
+    pub(crate) fn has_authorizer(&self) -> bool {
+        self.acls_enforced && !matches!(self.authorizer, Authorizer::Permissive)
+    }
+
+    /// The settings for Ranger, if it is the authorizer.
+    pub(crate) fn ranger(&self) -> Option<&Ranger> {
+        match &self.authorizer {
+            Authorizer::Ranger(ranger) if self.acls_enforced => Some(ranger),
+            _ => None,
+        }
+    }
+
     /// Whether the caller is an Ozone administrator.
     pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
         self.admins.include(caller) || self.stored_admin.is(caller)
@@ -179,9 +204,8 @@ pub struct Rules {
     /// Whether authorization is enforced: `ozone.acl.enabled`, in a secure cluster or with
     /// `ozone.test.authorization.enabled`.
     pub acls_enforced: bool,
-    /// Whether ACLs are checked: `ozone.acl.authorizer.class` is `OzoneNativeAuthorizer`. The
-    /// default class allows every request.
-    pub native_authorizer: bool,
+    /// `ozone.acl.authorizer.class`.
+    pub authorizer: Authorizer,
     /// Whether `hadoop.security.key.provider.path` names a KMS, so that buckets can be encrypted.
     pub key_provider: bool,
     /// `ozone.fs.hsync.enabled` and `ozone.hbase.enhancements.allowed`: open files may be read up to
@@ -226,7 +250,7 @@ impl Default for Rules {
             blacklist: Admins::default(),
             read_blacklist: Admins::default(),
             acls_enforced: false,
-            native_authorizer: false,
+            authorizer: Authorizer::Permissive,
             key_provider: false,
             hsync: false,
             lease_soft_limit_ms: 60_000,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hadoop_rpc::server::CallContext;
 use om_core::OmError;
-use om_core::command::Caller;
+use om_core::command::{Caller, Intent};
 use om_proto::{KeyLocation, OmRequest, Status};
 
 use super::{Security, Tokens};
@@ -30,15 +30,11 @@ pub(crate) struct AccessControl {
 
 impl AccessControl {
     /// The caller of a request that a client sent.
-    pub fn sender<'a>(
-        &'a self,
-        request: &OmRequest,
-        user: &'a str,
-        principal: &'a str,
-    ) -> Caller<'a> {
+    pub fn sender<'a>(&'a self, request: &OmRequest, context: &'a CallContext) -> Caller<'a> {
         let policies_evaluated =
             request.s3_authentication.as_ref().is_some_and(|signed| signed.proven());
-        Caller { principal, policies_evaluated, ..self.caller(user) }
+        let (principal, address) = (&context.principal, Some(context.remote.ip()));
+        Caller { principal, policies_evaluated, address, ..self.caller(&context.user) }
     }
 
     pub fn caller<'a>(&'a self, user: &'a str) -> Caller<'a> {
@@ -47,6 +43,8 @@ impl AccessControl {
             user,
             principal: user,
             policies_evaluated: false,
+            address: None,
+            intent: Intent::Request,
             rules: self.settings.current_rules(),
             groups: &*self.groups,
             now: now.latest_ms(),

@@ -93,7 +93,10 @@ impl Context {
             Some(Box::new(UserInfo { user_name: Some(user.clone()), ..UserInfo::default() }));
         request.version = Some(CLIENT_VERSION);
         let mut operation = om_core::Operation::of_request(&request);
-        if let Err(error) = preparer.prepare(&user, &user, &mut operation, &mut request).await {
+        if let Err(error) = preparer
+            .prepare(crate::prepare::Origin::Service(&user), &mut operation, &mut request)
+            .await
+        {
             return Err(Stopped::Rejected(error.to_string()));
         }
         Ok(self.raft.write_own(request).await?)

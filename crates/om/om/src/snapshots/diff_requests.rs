@@ -50,7 +50,7 @@ impl Service {
         context: &CallContext,
         request: &OmRequest,
     ) -> Result<Box<OmResponse>, OmError> {
-        let caller = self.access.sender(request, &context.user, &context.principal);
+        let caller = self.access.sender(request, context);
         let (jobs, mut reply) = (&self.diff_jobs, command::reply_to(request));
         match request.cmd_type() {
             Type::SubmitSnapshotDiff => {

@@ -112,7 +112,7 @@ impl Service {
             policy.opens(Some(&bucket.name), user) && !policy.opens(Some(NO_BUCKET), user)
         });
         Ok(is_named
-            || self.settings.ozone_acls
+            || self.om_authorizes()
                 && !requester.is_role()
                 && Box::pin(client.list_keys(bucket, "", None, 1)).await.is_ok())
     }

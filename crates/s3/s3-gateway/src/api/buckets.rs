@@ -53,7 +53,8 @@ impl Service {
             self.is_account() || self.requester(RequestContext::of(&request.extensions)).is_role();
         let with_shared =
             is_by_policies || self.has_access_control() && is_requested(&request.uri, SHARED);
-        let lister = if is_by_policies { self.own_client() } else { &client };
+        let lister =
+            if is_by_policies && !self.guards.uses_ranger() { self.own_client() } else { &client };
         let only_own = self.has_access_control() && !with_shared;
         if let Some(count) = max_buckets.filter(|count| !(1..=PAGE_BUCKETS_MAX).contains(count)) {
             let text = format!("max-buckets must be from 1 to {PAGE_BUCKETS_MAX}, got {count}");

@@ -166,7 +166,7 @@ impl Service {
         // Setting an unchanged ACL succeeds even if the OM cannot store ACLs, but requires the same
         // permission as changing it.
         if is_new
-            || self.settings.ozone_acls && client.knows_versions(self.volume(), object_path.0).await
+            || self.om_authorizes() && client.knows_versions(self.volume(), object_path.0).await
         {
             // A private object has no ACL property, however it became private.
             let stored = Some(acl).filter(|acl| acl != "private");

@@ -10,6 +10,7 @@
 //! ```
 //! A request that S3 grants to a user other than the bucket owner runs as the bucket owner. The
 //! requester still owns the objects that it writes, unless Object Ownership or a single account overrides that.
+//! With Ranger, every request runs as its sender, so S3's model can only restrict.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -47,6 +48,9 @@ pub(super) enum RunAs {
     BucketOwner,
     Requester,
 }
+
+/// The user that Ranger is asked about for an anonymous request.
+const ANONYMOUS: &str = "anonymous";
 
 fn query(uri: &Uri) -> form_urlencoded::Parse<'_> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
@@ -125,7 +129,7 @@ impl Service {
         let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
         let takes = target.access.takes_ownership(acl.unwrap_or_default());
         let writer = requester.user.as_deref().filter(|_| !takes).map(Into::into);
-        let owner = Caller { writer, ..Caller::new(target.owner()) };
+        let owner = self.acting_for(&requester, Caller { writer, ..Caller::new(target.owner()) });
         let context = RequestContext::of_mut(&mut request.extensions);
         if run_as == Some(RunAs::BucketOwner) {
             context.caller = Some(owner);
@@ -211,6 +215,14 @@ impl Service {
         Ok(run_as)
     }
 
+    /// The user as whom a request that S3 has granted runs: its `grantor`, unless that would pass a deny of Ranger.
+    pub(crate) fn acting_for(&self, requester: &Requester, grantor: Caller) -> Caller {
+        if !self.guards.uses_ranger() {
+            return grantor;
+        }
+        requester.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
+    }
+
     /// As whom an action with this decision runs; `None` if it is denied.
     pub(super) fn run_as(
         &self,
@@ -221,7 +233,7 @@ impl Service {
         let is_ozone = requester.model == AccessModel::Ozone;
         let has_ozone_acls = is_ozone
             || requester.user.is_some()
-                && self.settings.ozone_acls
+                && self.om_authorizes()
                 && requester.model.falls_back_to_ozone_acls();
         let granted = Some(if is_ozone { RunAs::Requester } else { RunAs::BucketOwner });
         match decision {
@@ -267,7 +279,8 @@ impl Service {
             self.admit_actions(requester, &target, &required, access).await?;
             // The OM gives a bucket that the gateway creates to the account.
             let context = RequestContext::of_mut(&mut request.extensions);
-            context.caller = Some(Caller::new(self.own_client().user()));
+            context.caller =
+                Some(self.acting_for(requester, Caller::new(self.own_client().user())));
             context.requester = Some(requester.clone());
             return Ok(());
         }
@@ -349,9 +362,9 @@ impl Service {
         let access = Access { version, ..Access::new(action, key, context) };
         let required = [Required { action, needs_grant: true }];
         let run_as = Box::pin(self.admit_actions(&requester, &target, &required, access)).await?;
-        Ok(match requester.caller.filter(|_| run_as == RunAs::Requester) {
+        Ok(match requester.caller.clone().filter(|_| run_as == RunAs::Requester) {
             Some(caller) => self.client_of(&caller),
-            None => self.client_of(&Caller::new(target.owner())),
+            None => self.client_of(&self.acting_for(&requester, Caller::new(target.owner()))),
         })
     }
 

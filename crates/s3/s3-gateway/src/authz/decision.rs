@@ -245,6 +245,7 @@ impl Service {
         let object_may_grant = decision == Decision::NoGrant
             && requester.model != AccessModel::Ozone
             && !target.enforces_modes()
+            && !(self.guards.uses_ranger() && self.run_as(requester, decision, true).is_some())
             && !access.creates
             && access.action().object_permission().is_some();
         if needs_object || object_may_grant {

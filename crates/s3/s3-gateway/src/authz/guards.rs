@@ -20,6 +20,11 @@ impl Service {
         self.guards.known().access_control
     }
 
+    /// Whether the OM authorizes each request as well: by Ozone's ACLs or by Ranger.
+    pub(crate) fn om_authorizes(&self) -> bool {
+        self.settings.ozone_acls || self.guards.uses_ranger()
+    }
+
     pub(crate) fn checks_signatures(&self) -> bool {
         self.settings.is_secure || self.has_access_control()
     }

@@ -183,7 +183,9 @@ impl Service {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
         }
-        Box::pin(self.buckets.load_and_refresh(self.own_client(), name)).await.map_err(errors::of)
+        Box::pin(self.buckets.load_and_refresh(&self.own_client().for_bucket_lookups(), name))
+            .await
+            .map_err(errors::of)
     }
 
     /// Returns a bucket like [`Self::bucket_for_all`], but retries as the request's caller if

@@ -85,6 +85,16 @@ pub enum Kind {
     ReadOnly,
     /// Every sync in a directory is slow. The error is the shortest time.
     DiskSlow,
+    /// An OM has no Ranger policies.
+    RangerMissing,
+    /// An OM cannot tell whether its Ranger policies, roles and tags are current.
+    RangerOutdated,
+    /// An OM cannot write to Ranger's cache directory.
+    RangerUncached,
+    /// The object says what cannot be evaluated in Ranger's policies or tags, and where it is.
+    RangerUnsupported,
+    /// A destination of Ranger's audit fails, or is not supported if there is no error.
+    RangerAudit,
     /// A kind of finding from a later release.
     #[serde(other)]
     Unknown,

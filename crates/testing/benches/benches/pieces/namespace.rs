@@ -59,6 +59,8 @@ impl Om {
     fn caller(&self) -> Caller<'_> {
         let unique_id = 1000 + self.index;
         Caller {
+            address: None,
+            intent: om_core::command::Intent::Request,
             policies_evaluated: false,
             user: USER,
             principal: USER,

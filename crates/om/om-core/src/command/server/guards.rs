@@ -72,6 +72,7 @@ pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Re
     response.level = ns.agreed.level.number();
     response.can_change = ns.has_level(FeatureLevel::ACCOUNT);
     response.is_administrator = caller.rules.is_admin(caller);
+    response.uses_ranger = caller.rules.ranger().is_some();
     response.is_new = guards.single_account.is_none()
         && !ns.has_prefix(tables::BUCKET.slot, buckets.as_bytes())?
         && identities::user_names(ns, "", 1)?.is_empty();

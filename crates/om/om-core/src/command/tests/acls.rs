@@ -169,7 +169,7 @@ fn who_may_not_is_rejected_where_acls_are_enforced_and_only_there() {
     assert_eq!(ask(&om, "bob"), Ok(()));
     om.rules.acls_enforced = true;
     assert_eq!(ask(&om, "bob"), Ok(()), "the default authorizer lets everything pass");
-    om.rules.native_authorizer = true;
+    om.rules.authorizer = crate::rules::Authorizer::Native;
     let error = ask(&om, "bob").unwrap_err();
     assert_eq!(error.status, Status::PermissionDenied);
     assert_eq!(

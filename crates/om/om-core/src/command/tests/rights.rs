@@ -21,7 +21,7 @@ impl Groups for Host {
 pub(super) fn strict(layout: BucketLayoutProto) -> Om {
     let mut om = Om::with_bucket(layout);
     om.rules.acls_enforced = true;
-    om.rules.native_authorizer = true;
+    om.rules.authorizer = crate::rules::Authorizer::Native;
     om.rules.admins.users = vec![USER.into()];
     om
 }
@@ -195,7 +195,7 @@ fn a_list_of_volumes_shows_what_a_user_may_list() {
     assert_eq!(list(&om, "eve", "bob").0, Status::PermissionDenied);
     assert_eq!(list(&om, "eve", "eve").0, Status::Ok);
     assert_eq!(list(&om, USER, USER).1, ["other", "vol"]);
-    om.rules.native_authorizer = false;
+    om.rules.authorizer = crate::rules::Authorizer::Permissive;
     assert_eq!(list(&om, "eve", "eve").1.len(), 2);
 }
 

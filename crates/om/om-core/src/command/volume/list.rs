@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use om_proto::list_volume_request::Scope;
 use om_proto::{ListVolumeRequest, ListVolumeResponse, OmResponse, Status, VolumeInfo};
 
-use crate::command::{Caller, Read};
+use crate::command::{Caller, Intent, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
@@ -30,13 +30,15 @@ pub(crate) fn read(
     } else if request.scope != i32::from(Scope::VolumesByUser) {
         Vec::new()
     } else if caller.rules.acls_enforced {
-        if user != caller.user {
+        let is_exempt = caller.rules.ranger().is_some() && caller.rules.is_admin(caller);
+        if user != caller.user && !is_exempt {
             rights::check_list_all(ns, caller)?;
         }
         // Read a page of all volumes, and keep those that the user may list.
         let whose = Caller {
             user,
             principal: if user == caller.user { caller.principal } else { user },
+            intent: if user == caller.user { caller.intent } else { Intent::Inquiry },
             ..*caller
         };
         let mut volumes = of_cluster(ns, prefix, after, max)?;

@@ -16,7 +16,7 @@ use super::needs::{Follow, Need, on_object};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::{attributes, tables};
-use crate::rules::caller::{Caller, Groups};
+use crate::rules::caller::{Caller, Groups, Intent};
 
 const RIGHTS: [Right; 7] = [
     Right::Read,
@@ -50,10 +50,16 @@ pub(crate) fn explain(
     caller: &Caller<'_>,
 ) -> Result<Vec<AclVerdict>, Failure> {
     let Some(user) = &request.explained_user else { return Ok(Vec::new()) };
-    let object = &request.obj;
+    let (object, caller) =
+        (&request.obj, &Caller { address: None, intent: Intent::Inquiry, ..*caller });
     if !user.is_empty() {
         let caller = Caller { user, principal: user, ..*caller };
         return verdicts(ns, &caller, object, &format!("user:{user}"));
+    }
+    if caller.rules.ranger().is_some() {
+        let message =
+            "With Ranger, permissions are explained for one user at a time; name the user";
+        return Err(Failure::new(Status::InvalidRequest, message));
     }
     let mut found = Vec::new();
     for (kind, name) in candidates(ns, caller, object)? {
@@ -168,13 +174,16 @@ fn evaluate(
     need: &Need<'_>,
 ) -> Result<(bool, String), Failure> {
     let rules = caller.rules;
+    if let Some(verdict) = by_ranger(ns, caller, need)? {
+        return Ok(verdict);
+    }
     if let Some(verdict) = by_modes(ns, caller, need)? {
         return Ok(verdict);
     }
     if !rules.acls_enforced {
         return Ok((true, "ACLs are not checked: ozone.acl.enabled is false".to_owned()));
     }
-    if !rules.native_authorizer {
+    if !rules.has_authorizer() {
         return Ok((
             true,
             "ACLs are not checked: ozone.acl.authorizer.class allows every request".to_owned(),
@@ -214,6 +223,31 @@ fn evaluate(
         false => gate.lacking(need)?.join(", "),
     };
     Ok((allowed, reason))
+}
+
+/// The verdict, if Ranger is the authorizer of the object.
+fn by_ranger(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    need: &Need<'_>,
+) -> Result<Option<(bool, String)>, Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(None) };
+    let Some(ranger) = gate.ranger.as_ref().filter(|it| it.governs(&need.object)) else {
+        return Ok(None);
+    };
+    match gate.pass(need) {
+        Err(Failure::Rejected(denial)) if denial.status == Status::PermissionDenied => {
+            return Ok(Some((false, denial.message.unwrap_or_default())));
+        }
+        passed => passed?,
+    }
+    let (mut need, link) =
+        (need.clone(), need.object.bucket.filter(|_| need.object.follows != Follow::No));
+    let real = link.map(|name| ns.resolve(need.object.volume, name)).transpose()?;
+    if let Some((volume, bucket)) = real.as_ref().map(|it| it.names()) {
+        (need.object.volume, need.object.bucket) = (volume, Some(bucket));
+    }
+    Ok(Some((true, ranger.pass(&gate, &need, real.as_ref())?.to_string())))
 }
 
 /// The verdict, if modes give it.

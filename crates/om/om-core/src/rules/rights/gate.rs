@@ -13,13 +13,14 @@ use s3_policy::Verdict;
 use super::modes::ModeCheck;
 use super::needs::{Follow, Need, Object, Purpose, on_bucket};
 use super::policies::Policies;
+use super::ranger::RangerCheck;
 use super::{Right, users};
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::namespace::{Namespace, status};
 use crate::rows::attributes::is_enforced;
 use crate::rows::tables::{self, Table};
-use crate::rules::caller::Caller;
+use crate::rules::caller::{Caller, Intent};
 use crate::rules::tenants::{self, Member};
 use crate::rules::{Rules, versions};
 
@@ -36,26 +37,28 @@ pub(super) struct Gate<'a> {
     /// The caller's groups from `ozone admin group`, loaded when an ACL first needs them.
     groups: OnceCell<Vec<String>>,
     policies: Policies<'a>,
+    /// It takes the place of ACLs, owners and lists of users.
+    pub ranger: Option<RangerCheck<'a>>,
 }
 
 impl<'a> Gate<'a> {
-    /// Returns `None` if nothing needs checking: ACLs are off, or the caller is an administrator on
-    /// no blacklist.
+    /// Returns `None` if nothing needs checking: ACLs are off, or they are Ozone's own and the caller is
+    /// an administrator on no blacklist.
     pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
-        (caller.rules.acls_enforced && caller.rules.native_authorizer)
-            .then(|| Self::with_modes(ns, caller))
-            .flatten()
+        caller.rules.has_authorizer().then(|| Self::with_modes(ns, caller)).flatten()
     }
 
     /// As [`Self::new`], but also without ACLs if any bucket may enforce modes.
     pub(super) fn with_modes(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
         let rules = caller.rules;
-        let checks_acls = rules.acls_enforced && rules.native_authorizer;
+        let checks_acls = rules.has_authorizer();
+        let ranger = rules.ranger();
         let is_listed = || {
             checks_acls && (rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller))
         };
         let passes = !checks_acls && !ns.cache().has_inode_settings()
-            || rules.is_admin(caller) && !is_listed();
+            || ranger.is_none() && rules.is_admin(caller) && !is_listed()
+            || ranger.is_some() && caller.intent == Intent::Service;
         (!passes).then(|| Self {
             ns,
             caller,
@@ -63,13 +66,17 @@ impl<'a> Gate<'a> {
             checks_acls,
             groups: OnceCell::new(),
             policies: Policies::new(ns, caller),
+            ranger: ranger.map(|settings| RangerCheck::new(settings, caller)),
         })
     }
 
     /// The decision of the blacklists and administrator lists, which precede ACLs; `None` if they
-    /// do not decide.
+    /// do not decide. Under Ranger, it only exempts administrators from S3 policies and modes.
     pub(super) fn standing(&self, right: Right) -> Option<bool> {
         let rules = self.rules;
+        if self.ranger.is_some() {
+            return rules.is_admin(self.caller).then_some(true);
+        }
         if rules.blacklist.blocks(self.caller)
             || right.reads() && rules.read_blacklist.blocks(self.caller)
         {
@@ -117,6 +124,7 @@ impl<'a> Gate<'a> {
         Ok(!is_enforced && !self.checks_acls
             || bucket.info.owner() == self.caller.user
             || is_enforced && self.is_in(&self.rules.supergroup)
+            || self.ranger.is_some() && self.rules.is_admin(self.caller)
             || self.checks_acls && self.owns_volume(&bucket.info.volume_name)?)
     }
 
@@ -134,17 +142,21 @@ impl<'a> Gate<'a> {
         need: &Need<'_>,
         is_settled: impl FnOnce(&Need<'_>, &Bucket) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        if need.purpose == Purpose::NotDenied {
+        let (follows, needs_grant) = (need.object.follows, need.purpose != Purpose::NotDenied);
+        if !needs_grant && self.ranger.is_none() {
             return self.check_not_denied(need);
         }
-        let follows = need.object.follows;
         let Some(name) = need.object.bucket.filter(|_| follows != Follow::No) else {
+            let is_granted = self.pass_ranger(need, None)? || !needs_grant;
             return self.decide(self.verdict(need)?, need, || {
+                if is_granted {
+                    return Ok(());
+                }
                 self.pass_at(need)
                     .or_else(|denial| self.shows_bucket(need).then_some(()).ok_or(denial))
             });
         };
-        if follows == Follow::Reading {
+        if follows == Follow::Reading && needs_grant {
             self.follow(need.object.volume, name)?;
         }
         let real = self.ns.resolve(need.object.volume, name)?;
@@ -152,8 +164,9 @@ impl<'a> Gate<'a> {
         let (volume, bucket) = real.names();
         let object = Object { volume, bucket: Some(bucket), ..need.object.clone() };
         let need = Need { object, ..need.clone() };
+        let is_granted = self.pass_ranger(&need, Some(&real))?;
         self.decide(verdict, &need, || {
-            if is_settled(&need, &real)? {
+            if !needs_grant || is_settled(&need, &real)? || is_granted {
                 return Ok(());
             }
             if need.whole && real.layout.is_tree() {
@@ -164,6 +177,12 @@ impl<'a> Gate<'a> {
             }
             self.pass_at(&need)
         })
+    }
+
+    /// Fails if Ranger denies a permission, and returns whether Ranger has decided.
+    fn pass_ranger(&self, need: &Need<'_>, real: Option<&Bucket>) -> Result<bool, Failure> {
+        let ranger = self.ranger.as_ref().filter(|ranger| ranger.governs(&need.object));
+        ranger.map_or(Ok(false), |ranger| ranger.pass(self, need, real).map(|_| true))
     }
 
     /// Every user may look up a bucket that enforces modes, as clients do before any other request.
@@ -198,7 +217,10 @@ impl<'a> Gate<'a> {
         if creates_volume || self.standing(need.right).is_some() {
             return Ok(Verdict::Silent);
         }
-        self.policies.verdict(self, need)
+        Ok(match self.policies.verdict(self, need)? {
+            Verdict::Allow if self.ranger.is_some() => Verdict::Silent,
+            verdict => verdict,
+        })
     }
 
     pub(super) fn check_not_denied(&self, need: &Need<'_>) -> Result<(), Failure> {
@@ -247,6 +269,10 @@ impl<'a> Gate<'a> {
     /// Checks that the caller has READ on every link in the chain that starts at this bucket.
     pub(super) fn follow(&self, volume: &str, bucket: &str) -> Result<(), Failure> {
         for (volume, bucket) in self.links(volume, bucket)? {
+            if let Some(ranger) = &self.ranger {
+                ranger.pass_link(self, &volume, &bucket)?;
+                continue;
+            }
             let is_owner = self.owns_volume(&volume)?;
             self.grant(&on_bucket(&volume, &bucket, Right::Read), is_owner)?;
         }
@@ -399,7 +425,7 @@ impl<'a> Gate<'a> {
         Failure::new(Status::PermissionDenied, self.denial(need))
     }
 
-    fn denial(&self, need: &Need<'_>) -> String {
+    pub(super) fn denial(&self, need: &Need<'_>) -> String {
         let Need { object, right, .. } = need;
         let (kind, volume) = (object.kind.as_str_name().to_lowercase(), object.volume);
         let bucket = object.bucket.map(|name| format!("Bucket:{name} ")).unwrap_or_default();
@@ -409,7 +435,7 @@ impl<'a> Gate<'a> {
             self.caller.user,
             right.name()
         );
-        if self.lacks_groups(*right) {
+        if self.ranger.is_none() && self.lacks_groups(*right) {
             format!("{} ({GROUPS_UNKNOWN})", denial.trim_end())
         } else {
             denial

@@ -6,7 +6,7 @@ use om_proto::Type;
 /// Who decides whether a caller may make a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Guard {
-    /// ACLs must grant the rights that `needs.rs` lists.
+    /// ACLs or Ranger must grant the rights that `needs.rs` lists.
     Acls,
     /// Only administrators may send the request; most of these come from the OM's own services.
     Administrators,

@@ -41,6 +41,8 @@ pub(crate) struct Need<'a> {
     /// In an FSO bucket, everything below the key must grant the right too.
     pub(super) whole: bool,
     pub(super) purpose: Purpose,
+    /// The request creates a directory, through any interface.
+    pub(super) makes_directory: bool,
     /// The version of the key, if the request names one.
     pub(super) version: Option<&'a str>,
     /// The multipart upload that the request continues.
@@ -89,6 +91,7 @@ impl<'a> Need<'a> {
             right,
             whole: false,
             purpose: Purpose::Plain,
+            makes_directory: false,
             version: None,
             upload: None,
             moved_from: None,
@@ -397,10 +400,11 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::CreateKey => args!(create_key_request, create),
         Type::CreateFile => args!(create_file_request, create),
         Type::CreateDirectory if r.s3_authentication.is_some() => {
-            args!(create_directory_request, create)
+            args!(create_directory_request, |args| Need { makes_directory: true, ..create(args) })
         }
         Type::CreateDirectory => args!(create_directory_request, |args| Need {
             purpose: Purpose::MakingDirectory,
+            makes_directory: true,
             ..create(args)
         }),
         Type::InitiateMultiPartUpload => args!(initiate_multi_part_upload_request, create),

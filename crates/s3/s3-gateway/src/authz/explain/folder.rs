@@ -36,7 +36,7 @@ impl Explainer {
         let (keys, mut is_sampled) =
             client.list_keys(&found, prefix, None, OBJECTS_LISTED_MAX).await?;
         // Each key has Ozone ACLs or a mode of its own.
-        let is_each_different = service.settings.ozone_acls || found.enforces_permissions();
+        let is_each_different = service.om_authorizes() || found.enforces_permissions();
         let mut samples = Vec::new();
         for name in keys.into_iter().map(|key| key.name).filter(|name| !name.ends_with('/')) {
             if samples.len() == SAMPLES_MAX {

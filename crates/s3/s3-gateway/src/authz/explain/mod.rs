@@ -370,7 +370,9 @@ impl Case {
             None => {
                 return Ok((Verdict::Denied, access.denial_message(decision, &requester, &target)));
             }
-            Some(RunAs::BucketOwner) => Caller::new(target.owner()),
+            Some(RunAs::BucketOwner) => {
+                self.service.acting_for(&requester, Caller::new(target.owner()))
+            }
             Some(RunAs::Requester) => {
                 requester.caller.clone().context("an anonymous request runs as the bucket owner")?
             }
@@ -379,10 +381,10 @@ impl Case {
             Decision::Allow(ground) if requester.model != s3_authz::AccessModel::Ozone => {
                 reason(ground, requester.is_role())
             }
-            _ if self.service.settings.ozone_acls => GRANTED_BY_OZONE_ACLS,
+            _ if self.service.om_authorizes() => GRANTED_BY_OZONE_ACLS,
             _ => "nothing denies it, and Ozone's ACLs are not enforced",
         };
-        if !self.service.settings.ozone_acls && !target.enforces_modes()
+        if !self.service.om_authorizes() && !target.enforces_modes()
             || self.action == Action::CreateBucket
         {
             return Ok((Verdict::Allowed, reason.to_owned()));

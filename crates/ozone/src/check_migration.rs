@@ -1,0 +1,166 @@
+//! `ozone check-migration`: what Ozonide would reject or ignore in the configuration of a Java cluster, and in its Ranger policies.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use cluster_status::unenforced;
+use om::AuthorizerClass;
+use ozone_cli::{Failure, GlobalArgs, output};
+use ozone_config::{ConfigError, Configuration, Daemon, Standing, effective_default, standing};
+use ozone_debug::RangerFiles;
+use ranger_plugin::Document;
+
+const DAEMONS: [&str; 6] = ["om", "scm", "datanode", "s3g", "httpfs", "recon"];
+/// What means nothing to Ranger's plugin, and so nothing to an OM that uses Ranger.
+const IGNORED_WITH_RANGER: [&str; 6] = [
+    "ozone.blacklist.users",
+    "ozone.blacklist.groups",
+    "ozone.read.blacklist.users",
+    "ozone.read.blacklist.groups",
+    "ozone.readonly.administrators",
+    "ozone.readonly.administrators.groups",
+];
+
+/// Options of `ozone check-migration`.
+#[derive(Args, Debug)]
+pub struct CheckMigrationArgs {
+    /// Policies that Ranger Admin has exported as JSON (default: those in the plugin's cache directory)
+    #[arg(long, value_name = "FILE")]
+    pub ranger_export: Vec<PathBuf>,
+}
+
+/// From the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Consequence {
+    Rejected,
+    NotEnforced,
+    Unsupported,
+    Unchecked,
+    Ignored,
+}
+
+impl Consequence {
+    fn heading(self) -> &'static str {
+        match self {
+            Self::Rejected => "A daemon does not start with:",
+            Self::NotEnforced => "These guards are not enforced:",
+            Self::Unsupported => "These grant nothing, and a deny that depends on one applies:",
+            Self::Unchecked => "Not checked:",
+            Self::Ignored => "These have no effect:",
+        }
+    }
+}
+
+#[derive(Default)]
+struct Report(BTreeSet<(Consequence, String)>);
+
+impl Report {
+    fn add(&mut self, consequence: Consequence, lines: impl IntoIterator<Item = impl ToString>) {
+        self.0.extend(lines.into_iter().map(|line| (consequence, line.to_string())));
+    }
+
+    fn add_settings(&mut self, conf: &Configuration) -> Result<(), ConfigError> {
+        let checks = Daemon::ALL.map(|daemon| conf.reject_unsupported_security(daemon));
+        for check in checks.into_iter().chain([conf.reject_unsupported_gateway_security()]) {
+            match check {
+                Err(ConfigError::Unguarded(settings)) => {
+                    self.add(Consequence::Rejected, settings.lines().map(str::trim))
+                }
+                other => self.add(Consequence::Rejected, other.err()),
+            }
+        }
+        let guards = unenforced::record(&mut conf.clone(), &DAEMONS)?;
+        self.add(Consequence::NotEnforced, guards.iter().filter(|guard| !guard.is_for_oms));
+        let is_named = |key: &str| guards.iter().any(|guard| guard.key == key);
+        self.add(Consequence::Ignored, conf.not_yet().iter().filter(|it| !is_named(&it.key)));
+        self.add(Consequence::Ignored, conf.unknown_keys());
+        for (key, value) in conf.written().filter(|(key, _)| !is_named(key)) {
+            if let Some(Standing::WithoutMeaning(reason)) = standing(key)
+                && effective_default(key) != Some(value.trim())
+            {
+                self.add(Consequence::Ignored, [format!("{key} ({reason})")]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the file in which the plugin has cached the policies.
+    fn add_ranger_settings(&mut self, conf: &Configuration) -> anyhow::Result<Option<PathBuf>> {
+        for key in IGNORED_WITH_RANGER {
+            let line =
+                conf.get(key)?.map(|_| format!("{key} (as in Java Ozone, Ranger alone decides)"));
+            self.add(Consequence::Ignored, line);
+        }
+        if conf.boolean("ozone.om.multitenancy.enabled", false)? {
+            let line =
+                "changes to tenants (with Ranger they are rejected; existing tenants keep working)";
+            self.add(Consequence::Ignored, [line]);
+        }
+        let (settings, review) = ranger_plugin::Settings::review(conf)?;
+        self.add(Consequence::Rejected, review.rejected);
+        self.add(Consequence::Ignored, review.ignored);
+        Ok(settings.cache_file(Document::Policies))
+    }
+
+    fn add_policies(&mut self, path: PathBuf) -> anyhow::Result<()> {
+        let engine = RangerFiles::beside(path.clone()).engine()?;
+        self.add(Consequence::Unsupported, engine.unsupported());
+        if engine.policies.service_name().is_empty() {
+            let line = format!(
+                "the service definition, zones and tags, which the export {} lacks; the plugin's cache has them",
+                path.display()
+            );
+            self.add(Consequence::Unchecked, [line]);
+        }
+        Ok(())
+    }
+
+    fn print(&self) -> Result<(), Failure> {
+        let mut last = None;
+        for (consequence, line) in &self.0 {
+            if last.replace(*consequence) != Some(*consequence) {
+                output::line(consequence.heading())?;
+            }
+            output::line(&format!("  {line}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs `ozone check-migration`.
+///
+/// # Errors
+/// A file cannot be read; or exit code 1 if a daemon would not start, or access would be decided differently.
+pub fn run(global: &GlobalArgs, args: CheckMigrationArgs) -> Result<(), Failure> {
+    let (conf, mut report) = (global.configuration()?, Report::default());
+    if conf.directory().is_none() {
+        return Err(Failure::usage(
+            "No ozone-site.xml was found; name its directory with `ozone --config DIRECTORY check-migration`",
+        ));
+    }
+    report.add_settings(&conf)?;
+    let cached = AuthorizerClass::read(&conf).and_then(|class| match class {
+        AuthorizerClass::Ranger => report.add_ranger_settings(&conf).map(Some),
+        _ => Ok(None),
+    });
+    let mut policies = args.ranger_export;
+    match cached {
+        Ok(Some(Some(path))) if path.exists() => policies.push(path),
+        Ok(Some(_)) if policies.is_empty() => {
+            let line =
+                "Ranger's policies; run this on an Ozone Manager's machine, or use --ranger-export";
+            report.add(Consequence::Unchecked, [line]);
+        }
+        Ok(_) => {}
+        Err(error) => report.add(Consequence::Rejected, [format!("{error:#}")]),
+    }
+    for path in policies {
+        report.add_policies(path).map_err(|error| Failure::new(format!("{error:#}")))?;
+    }
+    report.print()?;
+    if report.0.first().is_some_and(|(worst, _)| *worst <= Consequence::Unsupported) {
+        return Err(Failure::Status(1));
+    }
+    output::line("Found nothing that prevents the migration.")
+}
