@@ -70,6 +70,7 @@ SUITES = [
         *(f"interop/test_transcripts.py::test_commands_match[ours-{name}]" for name in ("volume", "bucket", "key", "fs", "snapshot")),
         "interop/test_restarts.py::test_keys_survive_a_stop_and_a_crash_of_the_cluster[ours]",
     ),
+    suite("ranger", "ranger/test_interfaces.py", "ranger/test_plugin.py", "ranger/test_engine.py"),
     suite("hdfs", "hdfs/test_clients.py::test_contract_tests_pass", "hdfs/test_contents.py"),
     suite(
         "block-volumes",

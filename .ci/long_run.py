@@ -22,6 +22,7 @@ COVERS = {
     ("s3/", "ceph/"): ("crates/s3/", *NAMESPACE),
     ("hdfs", "engines/", "contract/", "faults/test_lease"): HDFS,
     ("nbd/",): DISKS,
+    ("ranger/",): ("crates/s3/", *NAMESPACE),
     ("console/", "faults/test_status"): ("crates/gateways/recon", "crates/commands/cluster-status"),
     ("kubernetes/",): ("deploy/", "docs/deploy/kubernetes.md", "crates/"),
     ("deploy/",): ("deploy/", "tools/package", "crates/ozone/", "README.md", "docs/quick-start.md"),
@@ -31,7 +32,15 @@ COVERS = {
 }
 # These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
 NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "kubernetes/", "arm/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
-WITH_JAVA_DAEMONS = ("engines/", "hdfs_clients/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
+WITH_JAVA_DAEMONS = (
+    "engines/",
+    "hdfs_clients/",
+    "hdfs_comparison/",
+    "interop/test_mixed",
+    "interop/test_swap",
+    "ranger/test_beside_java",
+    "faults/test_snapshots",
+)
 OPTIONS = {
     # Its log shows each fault as it happens, also if the step passes or hangs.
     ("rehearsal/",): " -s",
@@ -59,6 +68,7 @@ OTHER_STEPS = [
     Step("real-time/cluster", f"{SEARCH} --only real-time,crashes,traffic,objects,logs --layout three-ha", covers=SIMULATION),
     Step("real-time/soak", f"{SEARCH} --only real-time,soak,objects,hdfs,block-volumes --layout three-ha --steps 200", covers=SIMULATION),
     Step("seeds/cluster", f"{LAST_RELEASE}{SEARCH} --minutes 60", covers=SIMULATION),
+    Step("seeds/ranger", f"{SEARCH} --with ranger --minutes 10", covers=SIMULATION),
     Step("seeds/replays", f"{LAST_RELEASE}{SEARCH} --runs 20 --steps 30 --twice", covers=SIMULATION),
     Step("seeds/namespace", f"{OM_SIM} --seconds 600", 1, covers=NAMESPACE),
     Step("seeds/block-volumes", f"{OM_SIM} --seconds 300 --disks", 1, covers=(*DISKS, *NAMESPACE)),

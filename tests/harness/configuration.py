@@ -12,9 +12,9 @@ def read_site(conf: pathlib.Path | str) -> dict[str, str]:
     return {p.findtext("name", ""): p.findtext("value") or "" for p in root.iter("property")}
 
 
-def write_site(conf: pathlib.Path, settings: Mapping[str, object]) -> None:
+def write_site(conf: pathlib.Path, settings: Mapping[str, object], name: str = "ozone-site.xml") -> None:
     conf.mkdir(parents=True, exist_ok=True)
     rows = "".join(
         f"  <property><name>{escape(key)}</name><value>{escape(str(value))}</value></property>\n" for key, value in sorted(settings.items())
     )
-    (conf / "ozone-site.xml").write_text(f"<configuration>\n{rows}</configuration>\n")
+    (conf / name).write_text(f"<configuration>\n{rows}</configuration>\n")

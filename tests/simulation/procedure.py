@@ -146,6 +146,8 @@ class Procedure(Fault):
         if machine_of(name) not in site.network.addresses:
             site.add_machine(machine_of(name))
         write_site(site.root / "conf" / name, read_site(site.root / "conf" / f"{kind(name)}1") | site.directory_settings(name))
+        for write in site.further_files:
+            write(name)
 
     def check_data(self, when: str) -> None:
         if problem := fsck_problem(self.site, [], WAIT_SECONDS_MAX):

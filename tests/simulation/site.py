@@ -49,6 +49,8 @@ class Site(Deployed):
         self.programs: dict[str, pathlib.Path] = {}
         # Further environment variables, by daemon.
         self.variables: dict[str, dict[str, str]] = {}
+        # Each writes configuration files beside the site file of a daemon that is added later.
+        self.further_files: list[Callable[[str], None]] = []
         self.on_start: Callable[[str, Process], None] = lambda name, process: None
         network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
         clusters.enter_context(network.entered())

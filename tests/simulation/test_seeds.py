@@ -14,6 +14,7 @@ FIXED = {
     "objects": "--seed 2 --layout three-ha --only objects,versions,traffic,truth,power --twice",
     "files": "--seed 4 --layout three --only files,logs,traffic,crashes",
     "appends": "--seed 8 --layout five-ha --only appends,hdfs,traffic",
+    "ranger": "--seed 10 --layout three-ha --only ranger,ranger-outages,access-control,traffic,truth,crashes --steps 40",
     "block-volumes": "--seed 6 --layout three --only block-volumes,modes,traffic,network",
 }
 SCHEDULES = 3

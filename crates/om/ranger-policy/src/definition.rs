@@ -57,7 +57,7 @@ impl Matching {
 }
 
 /// The definition of the Ozone service or of its tag service.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Definition {
     /// The levels of its resources, from the top.
     pub levels: Vec<(&'static str, Matching)>,
@@ -115,6 +115,13 @@ impl Definition {
         self.evaluators =
             evaluators.filter_map(|it| Some((it.name.clone(), Evaluator::of(it)?))).collect();
         self
+    }
+
+    /// For the resources of zones, which are the same for every user.
+    pub fn without_tokens(&self) -> Self {
+        let mut plain = self.clone();
+        plain.levels.iter_mut().for_each(|(_, matching)| matching.has_tokens = false);
+        plain
     }
 
     /// An access type without the prefix of its service; `None` for one of another service.

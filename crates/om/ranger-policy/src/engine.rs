@@ -111,7 +111,7 @@ impl Engine {
     /// Decides a request.
     pub fn decide(&self, request: &Request<'_>) -> Decision<'_> {
         let owner = request.owner.filter(|owner| !owner.is_empty());
-        let tokens = Tokens { user: Some(request.user), owner };
+        let tokens = Tokens { user: request.user, owner };
         let path = Path::new(request.resource, &self.policies.definition, tokens);
         let question = Question { request, roles: &self.roles, tag: None };
         let tags = self.known_tags().map(|tags| tags.of(&path, request));

@@ -50,7 +50,8 @@ pub(crate) fn rank(
     let accesses: BTreeSet<_> = items.iter().flat_map(|it| access_names(it, definition)).collect();
     let types = definition.access_type_count.max(1);
     let rounded_share = (2 * SHARE_MAX * accesses.len() + types) / (2 * types);
-    let conditions: usize = items.iter().map(|item| item.conditions.len()).sum();
+    let conditions =
+        policy.conditions.len() + items.iter().map(|it| it.conditions.len()).sum::<usize>();
 
     let breadth = policy.resources.values().map(breadth_of).sum::<usize>()
         + principals.min(SHARE_MAX)

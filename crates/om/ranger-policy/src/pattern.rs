@@ -17,10 +17,10 @@ pub(crate) fn fold(text: &str) -> Cow<'_, str> {
     upper.map(|letter| single(letter.to_lowercase(), letter)).collect()
 }
 
-/// What the tokens stand for. A token without a value stays as it is written.
-#[derive(Clone, Copy, Default)]
+/// What the tokens stand for. Without an owner, `{OWNER}` stays as it is written.
+#[derive(Clone, Copy)]
 pub(crate) struct Tokens<'a> {
-    pub user: Option<&'a str>,
+    pub user: &'a str,
     pub owner: Option<&'a str>,
 }
 
@@ -99,7 +99,7 @@ impl Pattern {
         let value = match piece {
             Piece::Text(text) => return Some(Cow::Borrowed(text)),
             Piece::AnyRun | Piece::AnyCharacter => return None,
-            Piece::User => tokens.user.unwrap_or("{USER}"),
+            Piece::User => tokens.user,
             Piece::Owner => tokens.owner.unwrap_or("{OWNER}"),
         };
         Some(if self.ignores_case { fold(value) } else { Cow::Borrowed(value) })

@@ -1,7 +1,5 @@
 //! One policy, and what it says about a request.
 
-use std::collections::BTreeSet;
-
 use crate::Request;
 use crate::condition::Condition;
 use crate::definition::{Definition, Notes};
@@ -43,22 +41,16 @@ struct Item {
     principals: Principals,
     /// The bits of its access types, with those that they imply.
     accesses: u8,
-    /// The bits of the access types that it names itself.
-    named_accesses: u8,
     conditions: Box<[Condition]>,
 }
 
 impl Item {
     fn all(items: &[document::Item], definition: &Definition, notes: &mut Notes) -> Box<[Self]> {
-        let compile = |item: &document::Item| {
-            let names: BTreeSet<&str> = access_names(item, definition).collect();
-            let named = names.iter().filter_map(|name| crate::Access::named(name));
-            Self {
-                principals: Principals::of_item(&item.users, &item.groups, &item.roles),
-                accesses: names.iter().fold(0, |bits, name| bits | definition.bits_of(name)),
-                named_accesses: named.fold(0, |bits, access| bits | access.bit()),
-                conditions: Condition::all(&item.conditions, definition, notes),
-            }
+        let compile = |item: &document::Item| Self {
+            principals: Principals::of_item(&item.users, &item.groups, &item.roles),
+            accesses: access_names(item, definition)
+                .fold(0, |bits, name| bits | definition.bits_of(name)),
+            conditions: Condition::all(&item.conditions, definition, notes),
         };
         own_items(items, definition).map(compile).collect()
     }
@@ -193,9 +185,9 @@ impl Policy {
         }
     }
 
-    /// Whether some item names the user, and some item the access type itself.
+    /// Whether some item names the user, and some item the access type.
     pub fn mentions(&self, Question { request, roles, .. }: Question<'_>) -> bool {
-        self.items().any(|item| item.named_accesses & request.access.bit() != 0)
+        self.items().any(|item| item.accesses & request.access.bit() != 0)
             && self.items().any(|item| item.principals.include(request, roles) != Truth::No)
     }
 }

@@ -133,10 +133,10 @@ impl Resources {
     }
 
     /// Whether the levels that both have agree.
-    pub fn agree_with(&self, path: &Path<'_>, tokens: Tokens<'_>) -> Truth {
+    pub fn agree_with(&self, path: &Path<'_>) -> Truth {
         let agrees = |(depth, level): (usize, &Level)| match path.names.get(depth) {
             Some(name) => {
-                level.matches(name, path.is_prefix && depth + 1 == path.names.len(), tokens)
+                level.matches(name, path.is_prefix && depth + 1 == path.names.len(), path.tokens)
             }
             None => (!(level.is_any() && level.is_excluding)).into(),
         };
@@ -144,8 +144,7 @@ impl Resources {
     }
 
     pub fn include(&self, path: &Path<'_>) -> Truth {
-        Truth::from(self.relation(path) == Relation::Same)
-            .and(|| self.agree_with(path, path.tokens))
+        Truth::from(self.relation(path) == Relation::Same).and(|| self.agree_with(path))
     }
 
     /// Whether the path passes Ranger's prefilter, which compares only the text before the first special character of each value.

@@ -116,7 +116,7 @@ impl Tags {
         let mut found = Vec::new();
         for (resources, tags) in positions.into_iter().map(|position| &self.tagged[position]) {
             let is_tagged = Truth::from(resources.relation(path) != Relation::Descendant)
-                .and(|| resources.agree_with(path, path.tokens));
+                .and(|| resources.agree_with(path));
             let tags = tags
                 .iter()
                 .map(|tag| (&**tag, is_tagged.and(|| tag.validity.holds(&request.time_ms))));

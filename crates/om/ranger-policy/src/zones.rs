@@ -7,7 +7,6 @@ use smallvec::SmallVec;
 use crate::definition::{Definition, Notes};
 use crate::document::{self, OrEmpty, Values};
 use crate::index::Index;
-use crate::pattern::Tokens;
 use crate::policies::{PolicyList, Unsupported};
 use crate::resource::{Path, Relation, Resources};
 use crate::truth::Truth;
@@ -40,6 +39,7 @@ impl Zones {
     ) -> Self {
         let default = Zone { policies: default, ..Zone::default() };
         let mut zones = Self { default, ..Self::default() };
+        let plain = definition.without_tokens();
         for (name, zone) in named {
             let mut notes = Notes::new();
             for levels in zone.resources.0 {
@@ -47,7 +47,7 @@ impl Zones {
                 let levels =
                     levels.map(|(level, values)| (level, Values { values, ..Values::default() }));
                 if let Some(resources) =
-                    Resources::new(&OrEmpty(levels.collect()), definition, &mut notes)
+                    Resources::new(&OrEmpty(levels.collect()), &plain, &mut notes)
                 {
                     zones.index.insert(zones.resources.len(), &resources, 1);
                     zones.resources.push((resources, zones.named.len()));
@@ -76,7 +76,7 @@ impl Zones {
                 Relation::Descendant => &self.default,
                 Relation::Same | Relation::Ancestor => &self.named[*zone],
             };
-            match resources.agree_with(path, Tokens::default()) {
+            match resources.agree_with(path) {
                 Truth::Yes => certain.push(zone),
                 Truth::Unknown => possible.push(zone),
                 Truth::No => {}

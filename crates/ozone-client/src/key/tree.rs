@@ -261,6 +261,8 @@ impl OzoneClient {
         delimiter: Option<&str>,
         view: View,
     ) -> Result<Children, ClientError> {
+        // Java's client also ends it with a slash, by which a Ranger policy for `dir/*` covers the listing.
+        let path = &if path.is_empty() { String::new() } else { format!("{path}/") };
         let request = |rows: u32| {
             // As in a key lookup, an empty version id selects the S3 view.
             let version_id = (view == View::Objects).then(String::new);

@@ -182,6 +182,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // namespace
     ("om-inode", &["proto-build"]),
     ("om-proto", &["hdds-types", "hdds-proto", "om-inode", "proto-build"]),
+    ("ranger-policy", &[]),
+    ("ranger-plugin", &["hadoop-auth", "hadoop-keystore", "ozone-config", "ozone-daemon", "ozone-http", "ozone-metrics", "ranger-policy"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
     ("s3-signature", &[]),
@@ -202,6 +204,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om-core",
         &[
+            "ranger-policy",
             "invariant",
             "om-proto",
             "hdds-proto",
@@ -217,6 +220,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om",
         &[
+            "ranger-plugin",
+            "ranger-policy",
             "invariant",
             "aligned-timers",
             "cluster-clock",
@@ -526,6 +531,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-debug",
         &[
+            "ranger-policy",
             "chunk-checksum",
             "container-store",
             "hdds-client",
@@ -572,6 +578,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "ranger-plugin",
             "aligned-timers",
             "cluster-status",
             "ozone-gateway",
@@ -613,6 +620,7 @@ const PURE: &[&str] = &[
     "ratis-core",
     "scm-core",
     "om-core",
+    "ranger-policy",
     "s3-authz",
     "s3-lifecycle",
     "s3-policy",

@@ -10,7 +10,7 @@
 //! ```
 //! A request that S3 grants to a user other than the bucket owner runs as the bucket owner. The
 //! requester still owns the objects that it writes, unless Object Ownership or a single account overrides that.
-//! With Ranger, every request runs as its sender, so S3's model can only restrict.
+//! With Ranger, every request runs as its sender, so S3's model can only restrict: see `ranger.rs`.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -49,9 +49,6 @@ pub(super) enum RunAs {
     Requester,
 }
 
-/// The user that Ranger is asked about for an anonymous request.
-const ANONYMOUS: &str = "anonymous";
-
 fn query(uri: &Uri) -> form_urlencoded::Parse<'_> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
 }
@@ -86,6 +83,20 @@ fn source_of_tags(input: &dyn Any) -> Option<CopySource> {
 impl Service {
     /// Authorizes a request. The handler of `DeleteObjects` gets the result for each key as [`BatchAccess`].
     pub(crate) async fn admit(
+        &self,
+        operation: Operation,
+        request: &mut RequestHead,
+        input: &Input,
+        resources: &[Resource],
+    ) -> S3Result<()> {
+        self.admit_by_s3(operation, request, input, resources).await?;
+        if !self.guards.uses_ranger() {
+            return Ok(());
+        }
+        Box::pin(self.look_up_as_java(operation, request, resources)).await
+    }
+
+    async fn admit_by_s3(
         &self,
         operation: Operation,
         request: &mut RequestHead,
@@ -213,14 +224,6 @@ impl Service {
             run_as = run_as.max(self.run_as(requester, decision, *needs_grant).ok_or_else(denied)?);
         }
         Ok(run_as)
-    }
-
-    /// The user as whom a request that S3 has granted runs: its `grantor`, unless that would pass a deny of Ranger.
-    pub(crate) fn acting_for(&self, requester: &Requester, grantor: Caller) -> Caller {
-        if !self.guards.uses_ranger() {
-            return grantor;
-        }
-        requester.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
     }
 
     /// As whom an action with this decision runs; `None` if it is denied.

@@ -13,4 +13,5 @@ pub(crate) mod decision;
 pub mod explain;
 pub(crate) mod grants;
 mod guards;
+mod ranger;
 pub(crate) mod target;

@@ -172,7 +172,7 @@ fn find_for(
 ) -> Result<Found, Failure> {
     let args = &request.key_args;
     let check = |bucket: &Bucket, listed: &str| {
-        if !attributes::is_enforced(&bucket.info) || listed == args.key_name {
+        if !attributes::is_enforced(&bucket.info) || listed == args.key_name.trim_end_matches('/') {
             return Ok(());
         }
         rights::require(

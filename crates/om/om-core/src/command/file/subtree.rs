@@ -121,7 +121,7 @@ impl Walk<'_, '_> {
         else {
             return false;
         };
-        folder.trim_end_matches('/').clone_into(key_name);
+        *key_name = format!("{}/", folder.trim_end_matches('/'));
         let operation = Operation::Ozone(self.request.cmd_type());
         rights::check_links(&operation, &self.request, self.ns, self.caller).is_ok()
             && rights::check(&operation, &self.request, self.ns, self.caller).is_ok()

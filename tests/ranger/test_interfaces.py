@@ -1,0 +1,132 @@
+"""No interface passes a deny of Ranger, whatever S3 policies, ACLs, modes or ownership allow."""
+
+import json
+import urllib.error
+import urllib.request
+
+import pytest
+
+from tests.harness.ranger import item, policy
+from tests.ranger.guarded import BUCKET, Guarded, statement
+
+CONTENT = b"classified"
+
+
+@pytest.fixture
+def guarded(start) -> Guarded:
+    """Everybody may do everything, except below `secret/`."""
+    guarded = start(settings={"ozonide.s3.access.control": "true"})
+    guarded.run("sh", "bucket", "create", f"s3v/{BUCKET}", "--layout", "FILE_SYSTEM_OPTIMIZED", "--user", "ann")
+    for key in ("secret/x", "open/x"):
+        guarded.put(f"s3v/{BUCKET}/{key}", CONTENT)
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/secret/*", deny=[item("@public")]))
+    return guarded
+
+
+def test_neither_owners_nor_administrators_pass_it(guarded):
+    for user in ("ann", "administrator"):
+        assert guarded.run("sh", "key", "cat", f"s3v/{BUCKET}/open/x", user=user) == CONTENT.decode()
+        assert "denies it" in guarded.denied("sh", "key", "cat", f"s3v/{BUCKET}/secret/x", user=user)
+
+
+def test_no_spelling_of_the_name_passes_it(guarded):
+    guarded.run("sh", "snapshot", "create", f"s3v/{BUCKET}", "daily")
+    guarded.run("sh", "bucket", "link", f"s3v/{BUCKET}", "s3v/alias")
+    names = ["open/../secret/x", "./secret/x", "secret//x", "secret/x/", ".snapshot/daily/secret/x", ".snapshot/daily/open/../secret/x"]
+    for bucket in (BUCKET, "alias"):
+        assert guarded.s3("ann", "GET", f"/{bucket}/.snapshot/daily/open/x") == (200, CONTENT)
+        for name in names:
+            assert CONTENT not in guarded.s3("ann", "GET", f"/{bucket}/{name}")[1], name
+            assert CONTENT.decode() not in guarded.attempt("sh", "key", "cat", f"s3v/{bucket}/{name}", user="ann").stdout, name
+
+
+def test_bucket_policies_and_public_access_grant_only_what_ranger_allows(guarded):
+    assert guarded.s3(None, "GET", f"/{BUCKET}/open/x")[0] == 403, "Ranger alone opens nothing to anonymous requests"
+    guarded.s3("ann", "DELETE", f"/{BUCKET}?publicAccessBlock=")
+    assert guarded.s3("ann", "PUT", f"/{BUCKET}?policy=", statement("Allow", "*"))[0] == 204
+    # The owner, as whom such requests run without Ranger, may now read everything.
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/secret/*", deny=[item("@public")], denyExceptions=[item("ann")]))
+    for user in ("bob", None):
+        assert guarded.s3(user, "GET", f"/{BUCKET}/open/x") == (200, CONTENT)
+        for method in ("GET", "PUT", "DELETE"):
+            assert guarded.s3(user, method, f"/{BUCKET}/secret/x")[0] == 403, (user, method)
+    assert guarded.s3("bob", "PUT", f"/{BUCKET}/open/copy", headers={"x-amz-copy-source": f"/{BUCKET}/secret/x"})[0] == 403
+    deletion = guarded.s3("bob", "POST", f"/{BUCKET}?delete=", b"<Delete><Object><Key>secret/x</Key></Object></Delete>")
+    assert b"AccessDenied" in deletion[1]
+    assert guarded.s3("ann", "GET", f"/{BUCKET}/secret/x") == (200, CONTENT)
+
+
+def test_a_deny_of_an_s3_policy_still_applies_without_a_ranger_policy_for_the_gateway(guarded):
+    assert guarded.s3("ann", "PUT", f"/{BUCKET}?policy=", statement("Deny", "*", "open/x"))[0] == 204
+    guarded.enforce(policy("s3v", [item("bob", "read")]), policy(f"s3v/{BUCKET}/open/*", [item("bob")]), superuser="nobody")
+    assert guarded.s3("bob", "PUT", f"/{BUCKET}/open/x?tagging=", b"<Tagging><TagSet/></Tagging>")[0] == 403
+    assert "explicit Deny" in guarded.denied("sh", "key", "addacl", "-a", "world::r", f"s3v/{BUCKET}/open/x", user="bob")
+    assert guarded.s3("bob", "GET", f"/{BUCKET}/open/missing")[0] == 404
+
+
+def test_a_role_needs_its_own_policy_and_ranger(guarded):
+    trust = {"Statement": [{"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "sts:AssumeRole"}]}
+    session = guarded.assume_role("bob", "reader", json.dumps(trust), statement("Allow", None).decode())
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/secret/*", deny=[item("role~reader")]))
+    assert session("GET", f"/{BUCKET}/open/x") == (200, CONTENT)
+    assert session("GET", f"/{BUCKET}/secret/x")[0] == 403
+
+
+def test_a_lifecycle_rule_needs_the_right_to_delete_every_key(guarded):
+    rule = b"<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>"
+    assert guarded.s3("ann", "PUT", "/logs")[0] == 200
+    for denied, status in (("logs", 403), ("other", 200)):
+        guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{denied}/audit/*", deny=[item("ann", "delete")]))
+        assert guarded.s3("ann", "PUT", "/logs?lifecycle=", rule)[0] == status
+
+
+def test_a_restore_neither_writes_nor_deletes_a_denied_key(guarded):
+    guarded.run("sh", "snapshot", "create", f"s3v/{BUCKET}", "daily")
+    guarded.put(f"s3v/{BUCKET}/secret/x", b"newer")
+    guarded.put(f"s3v/{BUCKET}/secret/y", b"added")
+    assert guarded.attempt("sh", "snapshot", "restore", f"s3v/{BUCKET}", "daily", "--delete", user="ann").returncode
+    assert [guarded.run("sh", "key", "cat", f"s3v/{BUCKET}/secret/{name}") for name in "xy"] == ["newer", "added"]
+
+
+def test_modes_do_not_lift_it_for_webhdfs_and_still_restrict(guarded):
+    address = guarded.start_webhdfs()
+
+    def call(operation: str, path: str, method: str = "GET") -> int:
+        url = f"http://{address}/webhdfs/v1/s3v/{BUCKET}/{path}?user.name=bob&op={operation}"
+        try:
+            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(urllib.request.Request(url, method=method)).status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    guarded.run("sh", "bucket", "permissions", "enable", f"s3v/{BUCKET}")
+    guarded.run("fs", "-chmod", "-R", "777", f"ofs://{guarded.cluster.om}/s3v/{BUCKET}")
+    assert call("OPEN", "open/x") == 200
+    assert [call("OPEN", "secret/x"), call("DELETE", "secret/x", "DELETE"), call("MKDIRS", "secret/d", "PUT")] == [403] * 3
+    assert call(f"RENAME&destination=/s3v/{BUCKET}/open/y", "secret/x", "PUT") == 403
+    guarded.run("fs", "-chmod", "600", f"ofs://{guarded.cluster.om}/s3v/{BUCKET}/open/x")
+    assert call("OPEN", "open/x") == 403
+
+
+def test_a_block_volume_cannot_be_created_or_deleted_against_it(guarded):
+    guarded.run("sh", "bucket", "create", "s3v/disks", "--layout", "OBJECT_STORE")
+    guarded.run("disk", "create", "s3v/disks/kept", "--size", "64MB", user="ann")
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy("s3v/disks/.disks/*", deny=[item("ann", "create write delete")]))
+    guarded.denied("disk", "create", "s3v/disks/new", "--size", "64MB", user="ann")
+    guarded.denied("disk", "delete", "s3v/disks/kept", user="ann")
+
+
+@pytest.mark.parametrize("checks_subtrees", [False, True])
+def test_deleting_a_directory_asks_about_what_is_below_it_only_if_configured(start, checks_subtrees):
+    guarded = start(settings={"ozonide.ranger.subtrees.checked": checks_subtrees})
+    guarded.run("sh", "bucket", "create", f"s3v/{BUCKET}", "--layout", "FILE_SYSTEM_OPTIMIZED")
+    for key in ("top/secret/x", "other/x"):
+        guarded.put(f"s3v/{BUCKET}/{key}", CONTENT)
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/top/secret/*", deny=[item("bob", "delete")]))
+    root = f"ofs://{guarded.cluster.om}/s3v/{BUCKET}"
+    guarded.run("fs", "-rm", "-r", "-skipTrash", f"{root}/other", user="bob")
+    assert bool(guarded.attempt("fs", "-rm", "-r", "-skipTrash", f"{root}/top", user="bob").returncode) == checks_subtrees
+
+
+def test_changes_to_tenants_are_rejected_by_name(start):
+    guarded = start(settings={"ozone.om.multitenancy.enabled": "true"})
+    assert "CreateTenant is not supported with Ranger" in guarded.attempt("tenant", "create", "acme").stderr
