@@ -154,6 +154,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
                 self.reply(200, b"{}")
             case _ if parts[-1] != SERVICE or admin.fault == "has no service":
                 self.reply(404, f'"RANGER_ERROR_SERVICE_NOT_FOUND: ServiceName={parts[-1]}"'.encode())
+            case _ if parts[2] == admin.rejected:
+                self.reply(401)
             case _:
                 self.reply(*((304,) if known == version else (200, body)))
 
@@ -178,6 +180,8 @@ class RangerAdmin(http.server.ThreadingHTTPServer):
         self.url = f"{'https' if tls else 'http'}://{host}:{self.server_address[1]}"
         self.solr_url = f"{self.url}/solr/ranger_audits"
         self.fault: str | None = None
+        # The document that the plugin's user may not download.
+        self.rejected: str | None = None
         # By the part of the path that names them.
         self.documents: dict[str, tuple[int, bytes]] = {}
         self.requests: list[tuple[str, str | None]] = []

@@ -25,6 +25,8 @@ public class Matrix {
   private static final String[] KEYS = {"get", "old", "gone", "from", "many1", "many2", "moved", "tags", "acl", "times", "tree/a/b", "mv/a", "rm/a", "into/a", "sub"};
   private static final OzoneAcl ACL = OzoneAcl.parseAcl("user:somebody:r");
   private static final ReplicationConfig THREE = ReplicationConfig.fromTypeAndFactor(ReplicationType.RATIS, ReplicationFactor.THREE);
+  /** An Ozonide leader rejects new snapshots while its group has a Java OM. */
+  private static final boolean SNAPSHOTS = System.getenv("MIXED_GROUP") == null;
 
   private static String user;
   private static String layout;
@@ -44,6 +46,9 @@ public class Matrix {
             tryKeys(store, volume, bucketOf(each));
             if (each != BucketLayout.OBJECT_STORE) {
               tryFiles(fs, "/" + volume + "/" + bucketOf(each) + "/dir/");
+            }
+            if (SNAPSHOTS) {
+              trySnapshots(store.getClientProxy(), volume, bucketOf(each));
             }
             tryBucket(store, volume, bucketOf(each));
           }
@@ -85,7 +90,9 @@ public class Matrix {
       for (String key : KEYS) {
         om.createKey(volume, bucket, "dir/" + key, 0, THREE, new HashMap<>()).close();
       }
-      om.createSnapshot(volume, bucket, "before");
+      if (SNAPSHOTS) {
+        om.createSnapshot(volume, bucket, "before");
+      }
     }
   }
 
@@ -130,7 +137,6 @@ public class Matrix {
     perform("read key", () -> om.getKey(volume, bucket, "dir/get").close());
     perform("read missing key", () -> om.getKey(volume, bucket, "dir/missing").close());
     perform("read through link", () -> om.getKey(volume, bucket + "-link", "dir/get").close());
-    perform("read in snapshot", () -> om.getKey(volume, bucket, ".snapshot/before/dir/get").close());
     attempt("list keys", () -> om.listKeys(volume, bucket, "dir/", null, 100));
     perform("create key", () -> om.createKey(volume, bucket, "dir/new", 0, THREE, new HashMap<>()).close());
     perform("create through link", () -> om.createKey(volume, bucket + "-link", "dir/linked", 0, THREE, new HashMap<>()).close());
@@ -162,14 +168,18 @@ public class Matrix {
     attempt("ofs content summary", () -> fs.getContentSummary(new Path(directory + "tree")));
   }
 
+  private static void trySnapshots(ClientProtocol om, String volume, String bucket) {
+    perform("read in snapshot", () -> om.getKey(volume, bucket, ".snapshot/before/dir/get").close());
+    attempt("list snapshots", () -> om.listSnapshot(volume, bucket, null, null, 10));
+    attempt("snapshot info", () -> om.getSnapshotInfo(volume, bucket, "before"));
+    attempt("create snapshot", () -> om.createSnapshot(volume, bucket, "after"));
+  }
+
   private static void tryBucket(ObjectStore store, String volume, String bucket) {
     ClientProtocol om = store.getClientProxy();
     attempt("bucket info", () -> om.getBucketDetails(volume, bucket));
     perform("set bucket quota", () -> om.setBucketQuota(volume, bucket, 1000, -1));
     tryAcls(om, "bucket", object(OzoneObj.ResourceType.BUCKET, volume, bucket, null));
-    attempt("list snapshots", () -> om.listSnapshot(volume, bucket, null, null, 10));
-    attempt("snapshot info", () -> om.getSnapshotInfo(volume, bucket, "before"));
-    attempt("create snapshot", () -> om.createSnapshot(volume, bucket, "after"));
     attempt("set bucket owner", () -> om.setBucketOwner(volume, bucket, "somebody"));
     perform("delete bucket", () -> om.deleteBucket(volume, bucket + "-empty"));
   }

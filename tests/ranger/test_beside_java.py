@@ -3,6 +3,7 @@
 import getpass
 import hashlib
 import json
+import os
 import pathlib
 import re
 import subprocess
@@ -103,7 +104,8 @@ class WithRanger(Mixed):
 
     def matrix(self, run: str, users: list[str]) -> dict[tuple[str, ...], str]:
         command = [clients.JAVA, "--config", self.conf, HERE / "Matrix.java", self.om, run, SUPERUSER, *users]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        environment = os.environ | ({"MIXED_GROUP": "true"} if len(self.oms) > 1 else {})
+        done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
         assert done.returncode == 0, done.stderr[-3000:]
         return {tuple(cells[:3]): cells[3] for line in done.stdout.splitlines() if len(cells := line.split("\t")) == 4}
 
@@ -114,11 +116,13 @@ class WithRanger(Mixed):
                 bucket = f"{run}-{user}-{layout[0].lower()}"
                 for name in (bucket, f"{bucket}-empty"):
                     self.admin.run("sh", "bucket", "create", f"s3v/{name}", "--layout", layout, "--user", "bucket-owner")
-                found |= {(user, layout, f"S3 {operation}"): outcome for operation, outcome in s3_outcomes(address, user, bucket).items()}
+                # Java's gateway does not translate the denial of some requests.
+                outcomes = s3_outcomes(address, user, bucket, denies_with_500=run == "java")
+                found |= {(user, layout, f"S3 {operation}"): outcome for operation, outcome in outcomes.items()}
         return found
 
 
-def s3_outcomes(address: str, user: str, bucket: str) -> dict[str, str]:
+def s3_outcomes(address: str, user: str, bucket: str, *, denies_with_500: bool) -> dict[str, str]:
     def send(who: str, method: str, path: str, body: bytes = b"", **headers: str) -> tuple[int, bytes]:
         return sigv4.request(address, method, path, who, "any", body, headers={name.replace("_", "-"): it for name, it in headers.items()})
 
@@ -149,6 +153,8 @@ def s3_outcomes(address: str, user: str, bucket: str) -> dict[str, str]:
         "put tags": send(user, "PUT", f"/{bucket}/dir/get?tagging=", tags, content_type="application/xml"),
         "list root": send(user, "GET", f"/{bucket}?list-type=2&delimiter=%2F"),
         "list directory": send(user, "GET", f"/{bucket}?list-type=2&delimiter=%2F&prefix=dir%2F"),
+        "list names": send(user, "GET", f"/{bucket}?list-type=2&delimiter=%2F&prefix=dir%2Fg"),
+        "list missing directory": send(user, "GET", f"/{bucket}?list-type=2&delimiter=%2F&prefix=missing%2F"),
         "get tags": send(user, "GET", f"/{bucket}/dir/get?tagging="),
         "delete tags": send(user, "DELETE", f"/{bucket}/dir/get?tagging="),
         "begin upload": send(user, "POST", f"/{bucket}/dir/begun?uploads="),
@@ -162,9 +168,13 @@ def s3_outcomes(address: str, user: str, bucket: str) -> dict[str, str]:
         "create bucket": send(user, "PUT", f"/{bucket}-new"),
         "delete bucket": send(user, "DELETE", f"/{bucket}-empty"),
     }
-    # Java's gateway answers some denials with 500, and a batch has its errors in the body.
-    is_denied = lambda status, body: status == 403 or status != 404 and re.search(rb"PERMISSION_DENIED|AccessDenied|doesn.{1,6}t have", body)  # noqa: E731
-    return {operation: "PERMISSION_DENIED" if is_denied(status, body) else str(status) for operation, (status, body) in answers.items()}
+    return {operation: outcome_of(*answer, denies_with_500=denies_with_500) for operation, answer in answers.items()}
+
+
+def outcome_of(status: int, body: bytes, *, denies_with_500: bool) -> str:
+    """A batch has its errors in the body."""
+    is_denied = status == 403 or status == 500 and denies_with_500 or status == 200 and b"<Error>" in body
+    return "PERMISSION_DENIED" if is_denied else str(status)
 
 
 def differences(java: dict[tuple[str, ...], str], ours: dict[tuple[str, ...], str]) -> list[str]:
@@ -206,6 +216,9 @@ def test_one_java_om_of_a_group_is_swapped_while_ranger_admin_is_down(clusters, 
     assert not (found := differences(java, cluster.matrix("ours", users))), "\n".join(found)
     cluster.down("om3")
     own_record = next(it for it in records() if it["resource"] == "data-ours-in-zone/bucket-0/dir/get" and it["reqUser"] == "in-zone")
+    # Java's record also says whether the tag is on the key or above it.
+    for record in (java_record, own_record):
+        record["tags"] = [json.loads(tag)["type"] for tag in record["tags"]]
     varying = {"id", "evtTime", "seq_num", "resource", "reqData", "agentHost"}
     assert {field for field, value in java_record.items() if value is not None and value != own_record.get(field)} <= varying, (
         java_record,

@@ -10,6 +10,7 @@ from tests.harness.ranger import item, policy
 from tests.ranger.guarded import BUCKET, Guarded, statement
 
 CONTENT = b"classified"
+KEEPS_ACLS = b"<OwnershipControls><Rule><ObjectOwnership>BucketOwnerPreferred</ObjectOwnership></Rule></OwnershipControls>"
 
 
 @pytest.fixture
@@ -78,6 +79,34 @@ def test_a_lifecycle_rule_needs_the_right_to_delete_every_key(guarded):
     for denied, status in (("logs", 403), ("other", 200)):
         guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{denied}/audit/*", deny=[item("ann", "delete")]))
         assert guarded.s3("ann", "PUT", "/logs?lifecycle=", rule)[0] == status
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy("s3v/logs/audit/*", deny=[item("ann", "delete")]))
+    assert guarded.s3("ann", "DELETE", "/logs?lifecycle=")[0] == 204, "removing the rule deletes nothing"
+
+
+def test_the_right_to_create_a_key_does_not_suffice_to_write_it(guarded):
+    guarded.run("sh", "snapshot", "create", f"s3v/{BUCKET}", "daily")
+    guarded.put(f"s3v/{BUCKET}/secret/x", b"newer")
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/secret/*", deny=[item("ann", "write")]))
+    for body, headers in ((b"small", {}), (b"", {"x-amz-copy-source": f"/{BUCKET}/open/x"})):
+        # From the second small key on, the gateway opens and commits with one request.
+        assert guarded.s3("ann", "PUT", f"/{BUCKET}/open/y", b"small")[0] == 200
+        assert guarded.s3("ann", "PUT", f"/{BUCKET}/secret/x", body, headers)[0] == 403
+    guarded.denied("sh", "snapshot", "restore", f"s3v/{BUCKET}", "daily", user="ann")
+    assert guarded.run("sh", "key", "cat", f"s3v/{BUCKET}/secret/x") == "newer"
+
+
+def test_s3_acls_need_the_accesses_for_acls(guarded):
+    guarded.s3("ann", "PUT", f"/{BUCKET}?ownershipControls=", KEEPS_ACLS)
+    requests = [
+        ("GET", f"/{BUCKET}?acl="),
+        ("GET", f"/{BUCKET}/open/x?acl="),
+        ("PUT", f"/{BUCKET}/open/y", b"", {"x-amz-grant-read": "id=bob"}),
+    ]
+    guarded.key_of("bob")
+    assert [guarded.s3("ann", *request)[0] for request in requests] == [200] * 3
+    guarded.enforce(policy("*/*/*", [item("@public")], [item("ann", "read_acl write_acl")]))
+    assert [guarded.s3("ann", *request)[0] for request in requests] == [403] * 3
+    assert guarded.s3("ann", "PUT", f"/{BUCKET}/open/y")[0] == 200
 
 
 def test_a_restore_neither_writes_nor_deletes_a_denied_key(guarded):

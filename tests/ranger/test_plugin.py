@@ -1,6 +1,7 @@
 """Downloads, the cache, the audit, and what `ozone admin status` and `ozone check-migration` say about them."""
 
 import json
+import re
 import shutil
 import ssl
 import subprocess
@@ -92,7 +93,9 @@ def test_https_trusts_only_the_trust_store(clusters):
 
     def trust(pem: str) -> None:
         stores = {"xasecure.policymgr.clientssl.truststore": f"{pem}.jks", "xasecure.policymgr.clientssl.truststore.password": "changeit"}
-        write_site(guarded.cluster.root / "conf" / "om1", stores, "ranger-policymgr-ssl.xml")
+        # As in Ranger's template.
+        unused = {"xasecure.policymgr.clientssl.keystore": "client.jks", "xasecure.policymgr.clientssl.keystore.password": "none"}
+        write_site(guarded.cluster.root / "conf" / "om1", stores | unused, "ranger-policymgr-ssl.xml")
 
     context, own = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), certificate("admin")
     context.load_cert_chain(*own)
@@ -116,6 +119,20 @@ def test_what_cannot_be_evaluated_grants_nothing_lifts_no_deny_and_is_named(star
     assert "no Ranger policy allows it" in guarded.denied(*READS_VOLUME, user="ann") + guarded.denied(*READS_VOLUME, user="dan")
     assert "cannot be ruled out" in guarded.denied(*READS_VOLUME, user="bob")
     assert f"the policy {denies['id']} ({denies['name']}) has the condition _expression" in guarded.problems()
+
+
+def test_tags_that_were_never_downloaded_are_critical_and_prevent_a_migration(start, admin):
+    guarded = start()
+    admin.rejected = "tags"
+    admin.publish(ranger.policies_document([FOR_ANN], [policy("#PII", deny=[item("@public", "ozone:read")])]), tags=ranger.tags_document({}))
+    guarded.await_polls()
+    assert "cannot be ruled out" in guarded.denied(*READS_VOLUME, user="ann")
+    assert re.search("(?i)critical.*no Ranger tags.*401", guarded.problems())
+    check = [guarded.cluster.binary, "--config", guarded.cluster.root / "conf" / "om1", "check-migration"]
+    assert "the tags, which the plugin has not cached" in subprocess.run(check, capture_output=True, text=True, check=False).stdout
+    admin.rejected = None
+    guarded.await_polls()
+    guarded.run(*READS_VOLUME, user="ann")
 
 
 def test_audit_records_obey_the_filters_and_outlast_an_outage_of_solr_and_a_restart(start, admin, clusters):
@@ -155,9 +172,10 @@ def test_the_check_before_a_migration_lists_every_obstacle(ozone, tmp_path):
     assert (check().returncode, "Ranger's policies; run this on" in check().stdout) == (0, True)
 
     write_site(tmp_path, ranger.SETTINGS | {"ozone.blacklist.users": "eve", "ozone.om.adress": "x"})
-    ranger.write_plugin_files(
-        tmp_path, {"policy.rest.url": "http://ranger:6080", "chained.services": "hive", "use.rangerGroups": "true"}, {"kafka": "true"}
-    )
+    security = {"policy.rest.url": "https://ranger:6182", "chained.services": "hive", "use.rangerGroups": "true", "ugi.initialize": "true"}
+    ranger.write_plugin_files(tmp_path, security, {"kafka": "true"})
+    stores = {"xasecure.policymgr.clientssl.truststore": "missing.jks", "xasecure.policymgr.clientssl.truststore.password": "changeit"}
+    write_site(tmp_path, stores, "ranger-ozone-policymgr-ssl.xml")
     export = {
         "metaDataInfo": {},
         "policies": [policy("v/b/${{USER.dept}}/*", [item("ann")]), policy("v", [item("ann", conditions=SCRIPT)], zoneName="z")],
@@ -169,6 +187,8 @@ def test_the_check_before_a_migration_lists_every_obstacle(ozone, tmp_path):
         "chained.services",
         "use.rangerGroups",
         "destination.kafka",
+        "ugi.initialize",
+        "missing.jks",
         "ozone.blacklist.users",
         "ozone.om.adress",
         "${{USER.dept}}",

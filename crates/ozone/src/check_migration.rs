@@ -88,9 +88,8 @@ impl Report {
     /// Returns the file in which the plugin has cached the policies.
     fn add_ranger_settings(&mut self, conf: &Configuration) -> anyhow::Result<Option<PathBuf>> {
         for key in IGNORED_WITH_RANGER {
-            let line =
-                conf.get(key)?.map(|_| format!("{key} (as in Java Ozone, Ranger alone decides)"));
-            self.add(Consequence::Ignored, line);
+            let line = format!("{key} on the OMs (as in Java Ozone, Ranger alone decides there)");
+            self.add(Consequence::Ignored, conf.get(key)?.map(|_| line));
         }
         if conf.boolean("ozone.om.multitenancy.enabled", false)? {
             let line =
@@ -99,6 +98,7 @@ impl Report {
         }
         let (settings, review) = ranger_plugin::Settings::review(conf)?;
         self.add(Consequence::Rejected, review.rejected);
+        self.add(Consequence::Rejected, settings.check_tls(conf).err().map(|it| format!("{it:#}")));
         self.add(Consequence::Ignored, review.ignored);
         Ok(settings.cache_file(Document::Policies))
     }
@@ -112,7 +112,12 @@ impl Report {
                 path.display()
             );
             self.add(Consequence::Unchecked, [line]);
+            return Ok(());
         }
+        let roles = engine.missing_roles().into_iter().map(|role| format!("the role {role}"));
+        let missing = roles.chain(engine.lacks_tags().then(|| "the tags".to_owned()));
+        let cause = "which the plugin has not cached; Ranger Admin may reject that download";
+        self.add(Consequence::Unsupported, missing.map(|what| format!("{what}, {cause}")));
         Ok(())
     }
 

@@ -1,17 +1,20 @@
 """Apache Ranger authorizes the whole cluster, and guards one bucket by names, groups, roles and tags (docs/deploy/ranger.md)."""
 
+import contextlib
 import json
 import random
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from tests.harness import ranger
 from tests.harness.deployed import machine_of
 from tests.harness.hosts import CLIENT
 from tests.harness.ranger import RangerAdmin, item, policy
+from tests.simulation.actions.file_systems import hdfs_clients
 from tests.simulation.actions.secure import GROUPS, AccessControl, Secure, Users
 from tests.simulation.catalog import TOPICS, Feature, action
 from tests.simulation.clients.admin import problems, status
+from tests.simulation.clients.file_system import Refused
 from tests.simulation.clients.s3 import S3
 from tests.simulation.clients.users import command
 from tests.simulation.fault import Fault
@@ -24,12 +27,14 @@ POLL_SECONDS = 30 + 1
 # The default of `policy.rest.client.read.timeoutMs`.
 READ_TIMEOUT_SECONDS = 30
 PORT = 6080
+# Everybody may create this key, but nobody may write it.
+UNWRITABLE = "unwritable"
 # These do not depend on what Ozone's ACLs or S3 grant.
 COMPATIBLE = ("hdfs", "two-gateways")
 
 
 class Ranger(Sharing):
-    """Everything but reading the keys of its bucket is allowed to everybody."""
+    """Everything but reading the keys of its bucket, and writing one of them, is allowed to everybody."""
 
     NAME, CHANCE, VOLUME = "ranger", 0.08, "s3v"
     NEEDS, PREFERS, GATEWAYS = (Users.NAME,), ("ranger-outages", AccessControl.NAME), ("s3g",)
@@ -65,6 +70,7 @@ class Ranger(Sharing):
             *(policy(path, everybody) for path in ("*", "*/*")),
             policy("other buckets", everybody, resources=others),
             policy(f"{bucket}/*", [item("@public", "write create delete list read_acl write_acl")]),
+            policy(f"{bucket}/{UNWRITABLE}", [item("@public", "read")], [item("@public", "write")]),
             *(policy(f"{bucket}/{directory}", [item("@public", "read")]) for directory in DIRECTORIES),
             *(policy(f"{bucket}/{directory}/*", [item(who, "read")]) for directory, who in self.allowed.items()),
             *(policy(f"{bucket}/{path}", deny=[item(who, "read")]) for path, who in self.denied.items()),
@@ -91,7 +97,7 @@ class Ranger(Sharing):
 
     def create_bucket(self, choice: random.Random) -> None:
         self.clients = self.run.feature(Users).clients | {self.superuser: S3(self.run)}
-        layout = choice.choice(BUCKET_LAYOUTS)
+        self.layout = layout = choice.choice(BUCKET_LAYOUTS)
         self.commands = {name: probe for name, probe in self.reading_commands().items() if name == "sh" or layout != "OBJECT_STORE"}
         self.run.ozone("sh", "bucket", "create", self.root, "--layout", layout)
         # What S3 grants must not pass Ranger.
@@ -136,6 +142,24 @@ class Ranger(Sharing):
     @action(weight=3, covers=["sh key put"])
     def write(self, choice: random.Random) -> None:
         self.put_by_command(choice)
+
+    @action(weight=3)
+    def write_against_deny(self, choice: random.Random) -> None:
+        """A client that has just written a small key sends the next with fewer requests."""
+        user, path, target = choice.choice(USERS), choice.choice(PATHS), f"{self.root}/{UNWRITABLE}"
+        ways: dict[str, Callable[[], object]] = {
+            "S3": lambda: self.s3(user, "PUT", UNWRITABLE, bytes(next(self.lengths))),
+            "ozone sh": lambda: command(self.run, user, "sh", "key", "put", target, self.local_file(next(self.lengths))),
+        }
+        if self.layout == "FILE_SYSTEM_OPTIMIZED" and (hdfs := hdfs_clients(self.run, [user])):
+            ways["hdfs://"] = lambda: hdfs[user].create(target, overwrite=True)
+        with self.survey.turn():
+            content, way = next(self.lengths), choice.choice(list(ways))
+            with self.survey.changing(f"{user} puts {path}", self.of_write(user, path, content, {})):
+                self.s3(user, "PUT", path, bytes(content))
+            with contextlib.suppress(Refused):
+                ways[way]()
+                raise Violation("access: a write passes a deny", f"{user} writes {target} through {way}")
 
     @action(covers=["debug ranger check"])
     def explain(self, choice: random.Random) -> None:

@@ -131,7 +131,7 @@ impl Question {
 pub fn run(command: &RangerCommand, out: &mut dyn Write) -> anyhow::Result<()> {
     let (RangerCommand::Check { files, .. } | RangerCommand::Batch(files)) = command;
     let engine = files.engine()?;
-    let warn = |text: String| ozone_cli::output::to_stderr(format_args!("Warning: {text}"));
+    let warn = |text: String| ozone_cli::output::to_stderr(format_args!("Warning: {text}\n"));
     engine.unsupported().iter().for_each(|it| warn(format!("{it}, which is not supported")));
     if let roles @ [_, ..] = &engine.missing_roles()[..] {
         warn(format!(

@@ -19,7 +19,7 @@ use hdds_types::ReplicationConfig;
 use om_core::command::key::abort;
 use om_core::leader::{RetryKey, Write, WriteKind};
 use om_core::reserved::ReservationChange;
-use om_core::{OmError, Operation, key};
+use om_core::{Failure, OmError, Operation, key, rights};
 use om_proto::abort::OpenKeyId;
 use om_proto::fields::commit_key_response::RESERVED_BLOCK;
 use om_proto::fields::key_location::PIPELINE;
@@ -180,9 +180,12 @@ impl Service {
             )
             .await?;
         let args = create.create_key_request.as_ref().map(|create| &create.key_args);
-        if args.is_none_or(|args| args.file_encryption_info.is_some()) {
-            // The key needs encryption, but the client has already written plain data.
-            return Err(not_open());
+        // If the key needs encryption, the client has already written plain data.
+        let args = args.filter(|args| args.file_encryption_info.is_none()).ok_or_else(not_open)?;
+        let caller = self.access.sender(&create, context);
+        if caller.rules.ranger().is_some() {
+            let checked = self.tables.look(|ns| rights::check_joint_commit(args, ns, &caller));
+            checked.map_err(Failure::into_error)?;
         }
         Ok((create, prepared))
     }

@@ -102,14 +102,7 @@ impl Endpoint {
         credentials: Credentials,
         read_timeout: Duration,
     ) -> anyhow::Result<Self> {
-        let tls = if urls.iter().any(|url| url.starts_with("https:")) {
-            let trusted = store(site, files, "truststore", "sslTrustStore")?;
-            let own = store(site, files, "keystore", "sslKeyStore")?;
-            hadoop_keystore::tls_client(trusted.as_ref(), own.as_ref())?
-        } else {
-            hadoop_keystore::tls_without_trust()?
-        };
-        Ok(Self { client: ozone_http::http_client_with(tls), urls, credentials, read_timeout })
+        Ok(Self { client: client(site, files, &urls)?, urls, credentials, read_timeout })
     }
 
     /// Sends a GET, or a POST of `json`, to one server after the other until `accept` takes a response.
@@ -164,6 +157,22 @@ impl Endpoint {
     }
 }
 
+/// Opens the stores for TLS if one of the URLs needs them.
+pub(crate) fn client(
+    site: &Configuration,
+    files: &Files,
+    urls: &[String],
+) -> anyhow::Result<HttpClient<Full<Bytes>>> {
+    let tls = if urls.iter().any(|url| url.starts_with("https:")) {
+        let trusted = store(site, files, "truststore", "sslTrustStore")?;
+        let own = store(site, files, "keystore", "sslKeyStore")?;
+        hadoop_keystore::tls_client(trusted.as_ref(), own.as_ref())?
+    } else {
+        hadoop_keystore::tls_without_trust()?
+    };
+    Ok(ozone_http::http_client_with(tls))
+}
+
 /// A key store or trust store, whose password is in a credential provider under `alias`. Ranger's templates name files that need not exist.
 fn store(
     site: &Configuration,
@@ -181,7 +190,9 @@ fn store(
     }
     // Java's key stores keep their aliases in lower case.
     let password = hadoop_keystore::password(site, &provider, &alias.to_ascii_lowercase())?;
-    match password.or(files.0.get(&format!("{TLS_PREFIX}{kind}.password"))?) {
+    // Java's plugin does not read this key, so it may be a template's placeholder.
+    let written = files.0.get(&format!("{TLS_PREFIX}{kind}.password"))?;
+    match password.or(written.filter(|it| kind == "truststore" && it != "none" || path.exists())) {
         Some(password) => Ok(Some(Store::new(path, password))),
         None => {
             tracing::warn!(

@@ -178,8 +178,17 @@ impl Plugin {
         if !health.failures.is_empty() || is_overdue {
             let cause =
                 health.failures.first().map_or("Ranger Admin does not respond", String::as_str);
-            let kind = if self.has_policies() { Kind::RangerOutdated } else { Kind::RangerMissing };
-            found.push(Finding::new(kind, "").because(cause).lasting(age));
+            let engine = self.engine.load();
+            let lacks_roles =
+                engine.roles.version().is_none() && !engine.missing_roles().is_empty();
+            let (kind, missing) = if !self.has_policies() {
+                (Kind::RangerMissing, "")
+            } else if lacks_roles || engine.lacks_tags() {
+                (Kind::RangerIncomplete, if lacks_roles { "roles" } else { "tags" })
+            } else {
+                (Kind::RangerOutdated, "")
+            };
+            found.push(Finding::new(kind, missing).because(cause).lasting(age));
         }
         found.extend(
             health

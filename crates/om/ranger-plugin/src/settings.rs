@@ -9,7 +9,7 @@ use ozone_config::Configuration;
 use ranger_policy::Principals;
 
 use crate::admin::Document;
-use crate::audit;
+use crate::{audit, endpoint};
 
 const PREFIX: &str = "ranger.plugin.ozone.";
 const ADMIN_CLIENTS: [&str; 2] = ["RangerAdminRESTClient", "RangerAdminJersey2RESTClient"];
@@ -26,6 +26,29 @@ const UNSUPPORTED_SWITCHES: [(&str, &str); 10] = [
     ("policyengine.option.disable.custom.conditions", "ignoring conditions"),
     ("policyengine.option.disable.policy.refresher", "policies that the application supplies"),
     ("is.fallback.supported", "falling back to another authorizer"),
+];
+
+/// The other keys below [`PREFIX`] that are read.
+const READ_KEYS: [&str; 19] = [
+    "access.cluster.name",
+    "ambari.cluster.name",
+    "audit.exclude.groups",
+    "audit.exclude.roles",
+    "audit.exclude.users",
+    "chained.services",
+    "forceNonKerberos",
+    "forceSecureEndpointAccess",
+    "policy.cache.dir",
+    "policy.pollIntervalMs",
+    "policy.rest.client.password",
+    "policy.rest.client.read.timeoutMs",
+    "policy.rest.client.username",
+    "policy.rest.ssl.config.file",
+    "policy.rest.url",
+    "policy.source.impl",
+    "service.name",
+    "super.groups",
+    "super.users",
 ];
 
 /// The settings of the plugin.
@@ -151,6 +174,26 @@ impl Files {
         Ok(Principals::new(&list("users")?, &list("groups")?, &roles))
     }
 
+    fn ignored(&self) -> anyhow::Result<Vec<String>> {
+        let summary = "xasecure.audit.provider.summary.enabled";
+        let has_summary = self.switch(summary, false)?;
+        let describe = |key: &str| {
+            let reason = match key.strip_prefix(PREFIX) {
+                Some(name) if READ_KEYS.contains(&name) => return None,
+                Some(name) if UNSUPPORTED_SWITCHES.iter().any(|it| it.0 == name) => return None,
+                Some(name) if name.contains(".jwt.") => "not supported: logging in with a JWT",
+                Some(name) if name.starts_with("ugi.") => "the OM's own login is used",
+                Some(_) => "not read",
+                None if key.starts_with("xasecure.audit.jaas.") => "the OM's own login is used",
+                None if key == summary && has_summary => "each request has a record of its own",
+                None => return None,
+            };
+            Some(format!("{key} ({reason})"))
+        };
+        let set = self.0.written().filter(|(_, value)| !value.trim().is_empty());
+        Ok(set.filter_map(|(key, _)| describe(key)).collect())
+    }
+
     fn rejected(&self) -> anyhow::Result<Vec<String>> {
         let mut found = Vec::new();
         let mut reject =
@@ -201,13 +244,7 @@ impl Settings {
         let admins = files.urls(&key("policy.rest.url"))?;
         ensure!(!admins.is_empty(), "{} is not set", key("policy.rest.url"));
         let audit = audit::Settings::read(&files)?;
-        let mut ignored = audit.unsupported.clone();
-        if files.text("policy.rest.client.jwt.source")?.is_some() {
-            ignored.push(format!(
-                "{} (not supported: logging in with a JWT)",
-                key("policy.rest.client.jwt.source")
-            ));
-        }
+        let ignored = [audit.unsupported.clone(), files.ignored()?].concat();
         let review = Review { rejected: files.rejected()?, ignored };
         let cluster = files.text("access.cluster.name")?.or(files.text("ambari.cluster.name")?);
         let settings = Self {
@@ -223,6 +260,15 @@ impl Settings {
             files,
         };
         Ok((settings, review))
+    }
+
+    /// Opens the stores for TLS, as a start does.
+    ///
+    /// # Errors
+    /// One is missing, or its password is wrong.
+    pub fn check_tls(&self, site: &Configuration) -> anyhow::Result<()> {
+        let urls = [&self.admins, self.audit.solr_urls()].concat();
+        endpoint::client(site, &self.files, &urls).map(drop).context("TLS for Ranger")
     }
 
     /// Where a document is cached, under the name that Ranger's plugin uses.

@@ -11,12 +11,21 @@ use crate::truth::Truth;
 
 const FILTERS: &str = "ranger.plugin.audit.filters";
 
+/// The result of a request, as filters name it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    Allowed,
+    Denied,
+    /// It is denied in a zone that has no policy at all.
+    NotDetermined,
+}
+
 #[derive(Debug)]
 struct Filter {
     /// `None` for any.
     resources: Option<Resources>,
-    /// The result that it is for; `None` for both.
-    is_allowed: Option<bool>,
+    /// The result that it is for; `None` for any.
+    outcome: Option<Outcome>,
     principals: Principals,
     /// Empty for any.
     accesses: Vec<String>,
@@ -35,10 +44,11 @@ impl Filter {
                 true => None,
                 false => Some(Resources::new(&filter.resources, definition, notes)?),
             },
-            is_allowed: match filter.access_result.as_deref() {
+            outcome: match filter.access_result.as_deref() {
                 None => None,
-                Some("ALLOWED") => Some(true),
-                Some("DENIED") => Some(false),
+                Some("ALLOWED") => Some(Outcome::Allowed),
+                Some("DENIED") => Some(Outcome::Denied),
+                Some("NOT_DETERMINED") => Some(Outcome::NotDetermined),
                 Some(_) => return None,
             },
             principals: Principals::of_item(&filter.users, &filter.groups, &filter.roles),
@@ -48,10 +58,10 @@ impl Filter {
     }
 
     /// In doubt, a decision is recorded.
-    fn applies(&self, path: &Path<'_>, question: Question<'_>, is_allowed: bool) -> bool {
+    fn applies(&self, path: &Path<'_>, question: Question<'_>, outcome: Outcome) -> bool {
         let Question { request, roles, .. } = question;
         let has_access = || self.accesses.iter().any(|it| it == request.access.name());
-        let applies = Truth::from(self.is_allowed.is_none_or(|wanted| wanted == is_allowed))
+        let applies = Truth::from(self.outcome.is_none_or(|wanted| wanted == outcome))
             .and(|| (self.accesses.is_empty() || has_access()).into())
             .and(|| {
                 Truth::from(self.principals.is_empty())
@@ -82,9 +92,9 @@ impl Filters {
         &self,
         path: &Path<'_>,
         question: Question<'_>,
-        is_allowed: bool,
+        outcome: Outcome,
     ) -> Option<bool> {
-        let filter = self.0.iter().find(|filter| filter.applies(path, question, is_allowed));
+        let filter = self.0.iter().find(|filter| filter.applies(path, question, outcome));
         filter.map(|filter| filter.is_audited)
     }
 }

@@ -5,6 +5,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::audit::Outcome;
 use crate::pattern::Tokens;
 use crate::policies::{PolicyList, TagService};
 use crate::policy::{Effect, Policy, Question};
@@ -121,7 +122,9 @@ impl Engine {
 
         let mut decision =
             Decision { ground: Ground::NoPolicy, zone: "", tags: Vec::new(), is_audited: false };
+        let mut is_in_bare_zone = false;
         for zone in self.policies.zones.of(&path) {
+            is_in_bare_zone = zone.is_bare;
             let mut evaluation = Evaluation { question, ruling: None, is_audited: false };
             if let Some(service) = &self.policies.tag_service {
                 evaluation.consult_tags(service, zone, tags.as_deref(), tokens);
@@ -138,10 +141,16 @@ impl Engine {
         }
         let tags = tags.iter().flatten().filter(|(_, is_tagged)| *is_tagged == Truth::Yes);
         decision.tags = tags.map(|(tag, _)| tag.name.as_str()).collect();
-        decision.is_audited = self.filtered(&decision, &path, question).unwrap_or_else(|| {
-            self.policies.audit_mode.unwrap_or(decision.is_audited)
-                && !is_listed([&self.unaudited, &self.policies.unaudited])
-        });
+        let outcome = match decision.ground {
+            ground if ground.allows() => Outcome::Allowed,
+            Ground::NoPolicy if is_in_bare_zone => Outcome::NotDetermined,
+            _ => Outcome::Denied,
+        };
+        decision.is_audited =
+            self.filtered(&decision, &path, question, outcome).unwrap_or_else(|| {
+                self.policies.audit_mode.unwrap_or(decision.is_audited)
+                    && !is_listed([&self.unaudited, &self.policies.unaudited])
+            });
         decision
     }
 
@@ -157,6 +166,13 @@ impl Engine {
         named.filter(|role| !self.roles.has(role)).collect()
     }
 
+    /// Whether tag policies wait for the tags from Ranger Admin. Meanwhile each of their denies applies to every resource.
+    pub fn lacks_tags(&self) -> bool {
+        let service = self.policies.tag_service.as_ref();
+        self.tags.is_none()
+            && service.is_some_and(|it| it.has_tags_in_admin && !it.policies.ordered.is_empty())
+    }
+
     fn known_tags(&self) -> Option<&Tags> {
         let service = self.policies.tag_service.as_ref()?;
         self.tags.as_deref().filter(|_| service.has_tags_in_admin)
@@ -168,16 +184,16 @@ impl Engine {
         decision: &Decision<'_>,
         path: &Path<'_>,
         question: Question<'_>,
+        outcome: Outcome,
     ) -> Option<bool> {
-        let is_allowed = decision.ground.allows();
         let by_tags = self.policies.tag_service.as_ref().and_then(|service| {
             let paths = decision
                 .tags
                 .iter()
                 .map(|tag| Path::of_names([*tag], &service.definition, path.tokens));
-            paths.filter_map(|tag| service.filters.verdict(&tag, question, is_allowed)).max()
+            paths.filter_map(|tag| service.filters.verdict(&tag, question, outcome)).max()
         });
-        by_tags.or_else(|| self.policies.filters.verdict(path, question, is_allowed))
+        by_tags.or_else(|| self.policies.filters.verdict(path, question, outcome))
     }
 }
 

@@ -23,6 +23,8 @@ mod request;
 mod resource;
 mod schedule;
 mod tags;
+#[cfg(test)]
+mod tests;
 mod truth;
 mod zones;
 

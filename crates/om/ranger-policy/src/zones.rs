@@ -18,6 +18,8 @@ pub(crate) struct Zone {
     pub policies: PolicyList,
     /// Otherwise the tag policies of the default zone count in it.
     pub has_tag_policies: bool,
+    /// It is a named zone without even a disabled policy.
+    pub is_bare: bool,
 }
 
 #[derive(Default, Debug)]
@@ -58,6 +60,7 @@ impl Zones {
                 name: name.into(),
                 policies: PolicyList::new(&*zone.policies, definition, unsupported),
                 has_tag_policies: *zone.contains_associated_tag_service,
+                is_bare: zone.policies.is_empty(),
             });
         }
         zones

@@ -229,6 +229,12 @@ fn of_ranger(daemon: &Daemon<'_>) -> Vec<Problem> {
                 "as the leader, it denies all requests but those of Ranger's superusers",
                 admin,
             ),
+            Kind::RangerIncomplete => (
+                if daemon.is_leader { Severity::Critical } else { Severity::Warning },
+                format!("no Ranger {}: {}", it.object, it.error),
+                "as the leader, it applies each deny that depends on them to everybody",
+                "add the OM's user to `policy.download.auth.users` and `tag.download.auth.users` of the service in Ranger Admin",
+            ),
             Kind::RangerOutdated => (
                 Severity::Warning,
                 it.error.clone(),
@@ -264,6 +270,7 @@ fn of_ranger(daemon: &Daemon<'_>) -> Vec<Problem> {
     };
     let kinds = [
         Kind::RangerMissing,
+        Kind::RangerIncomplete,
         Kind::RangerOutdated,
         Kind::RangerUncached,
         Kind::RangerUnsupported,

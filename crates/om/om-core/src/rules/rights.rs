@@ -227,6 +227,21 @@ pub fn check_read(
     gate.pass(&needs::on_path(args, Right::Read).of_version(args))
 }
 
+/// Authorizes a commit that is logged together with the `CreateKey` that opens it, whose links are resolved. ACLs, policies and modes
+/// allow it if they have allowed that, but Ranger has another access for it.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_joint_commit(
+    args: &om_proto::KeyArgs,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
+    gate.pass_ranger(&needs::on_key(args, Right::Write), Some(&bucket)).map(drop)
+}
+
 /// Rejects a read in `volume` that a policy denies explicitly, whatever ACLs grant.
 pub(crate) fn check_not_denied(
     request: &OmRequest,

@@ -131,7 +131,7 @@ impl Rules {
     }
 
     /// The settings for Ranger, if it is the authorizer.
-    pub(crate) fn ranger(&self) -> Option<&Ranger> {
+    pub fn ranger(&self) -> Option<&Ranger> {
         match &self.authorizer {
             Authorizer::Ranger(ranger) if self.acls_enforced => Some(ranger),
             _ => None,

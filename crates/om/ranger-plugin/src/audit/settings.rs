@@ -42,6 +42,10 @@ pub(super) fn key(name: &str) -> String {
 }
 
 impl Settings {
+    pub fn solr_urls(&self) -> &[String] {
+        self.solr.as_ref().map_or(&[], |solr| &solr.urls)
+    }
+
     pub fn read(files: &Files) -> anyhow::Result<Self> {
         let mut settings = Self::default();
         if !files.switch("xasecure.audit.is.enabled", true)? {

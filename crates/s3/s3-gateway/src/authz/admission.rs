@@ -49,7 +49,7 @@ pub(super) enum RunAs {
     Requester,
 }
 
-fn query(uri: &Uri) -> form_urlencoded::Parse<'_> {
+pub(super) fn query(uri: &Uri) -> form_urlencoded::Parse<'_> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
 }
 

@@ -1,8 +1,14 @@
 //! What changes for the gateway if the OM authorizes with Ranger.
 
+use http::Uri;
+use om_proto::ozone_obj::{ObjectType, StoreType};
+use om_proto::{BucketLayoutProto, Status};
+use ozone_client::acl::AclObject;
+use ozone_client::{ClientError, OzoneClient};
 use s3s::S3Result;
 
 use crate::authn::caller::Caller;
+use crate::authz::admission::query;
 use crate::authz::decision::Requester;
 use crate::http::errors;
 use crate::http::operation::Operation;
@@ -22,7 +28,7 @@ impl Service {
         requester.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
     }
 
-    /// Java's gateway looks up the volume or the bucket for some operations that need no such request here. Policies are written
+    /// Java's gateway looks up the volume, the bucket, a directory or an ACL for some operations that need no such request here. Policies are written
     /// against that, so a user who may not read them is denied these operations here too.
     pub(super) async fn look_up_as_java(
         &self,
@@ -46,8 +52,67 @@ impl Service {
                 | Operation::CompleteMultipartUpload,
                 Some(resource),
             ) => client.bucket(volume, &resource.bucket).await.map(drop),
+            (Operation::ListObjects | Operation::ListObjectsV2, Some(resource)) => {
+                read_listed_directory(&client, volume, &resource.bucket, &request.uri).await
+            }
+            (
+                Operation::GetBucketAcl | Operation::GetBucketPolicy | Operation::GetObjectAcl,
+                Some(resource),
+            ) => read_acl(&client, volume, resource).await,
             _ => Ok(()),
         };
         found.map_err(errors::of)
+    }
+}
+
+/// S3's ACLs and policies are stored as properties, which READ alone would show.
+async fn read_acl(
+    client: &OzoneClient,
+    volume: &str,
+    Resource { bucket, key }: &Resource,
+) -> Result<(), ClientError> {
+    let (kind, path) = match key.as_str() {
+        "" => (ObjectType::Bucket, format!("/{volume}/{bucket}")),
+        key => (ObjectType::Key, format!("/{volume}/{bucket}/{key}")),
+    };
+    let error = client.acls(&AclObject { kind, store: StoreType::Ozone, path }).await.err();
+    // The handler reports a missing key, which may still have versions.
+    error
+        .filter(|it| it.status().is_none_or(|it| it == Status::PermissionDenied))
+        .map_or(Ok(()), Err)
+}
+
+/// Java's gateway lists with `ListStatus`, which needs READ: on the prefix in a bucket with directories, and on the directory of the
+/// listed keys if the delimiter is `/`.
+async fn read_listed_directory(
+    client: &OzoneClient,
+    volume: &str,
+    bucket: &str,
+    uri: &Uri,
+) -> Result<(), ClientError> {
+    let parameter = |name: &str| query(uri).find(|it| it.0 == name).unwrap_or_default().1;
+    let prefix = parameter("prefix");
+    if prefix.is_empty() {
+        return Ok(());
+    }
+    // A directory is seldom a key, and the listing itself reports other errors.
+    let denial = async |key: &str| {
+        let error = client.stored_key(volume, bucket, key, false).await.err();
+        error.filter(|error| error.status() == Some(Status::PermissionDenied))
+    };
+    let info = client.bucket(volume, bucket).await?;
+    if info.layout == BucketLayoutProto::FileSystemOptimized {
+        denial(&prefix).await.map_or(Ok(()), Err)?;
+    }
+    let directory = match prefix.rsplit_once('/').filter(|_| parameter("delimiter") == "/") {
+        Some((_, "")) if info.layout != BucketLayoutProto::FileSystemOptimized => &prefix,
+        Some((parent, name)) if !parent.is_empty() && !name.is_empty() => parent,
+        _ => return Ok(()),
+    };
+    match denial(directory).await {
+        Some(denial) if !client.list_keys(&info, &prefix, None, 1).await?.0.is_empty() => {
+            Err(denial)
+        }
+        _ => Ok(()),
     }
 }

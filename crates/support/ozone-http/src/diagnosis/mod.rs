@@ -87,6 +87,8 @@ pub enum Kind {
     DiskSlow,
     /// An OM has no Ranger policies.
     RangerMissing,
+    /// An OM has Ranger's policies, but has never got the roles or tags that the object names.
+    RangerIncomplete,
     /// An OM cannot tell whether its Ranger policies, roles and tags are current.
     RangerOutdated,
     /// An OM cannot write to Ranger's cache directory.

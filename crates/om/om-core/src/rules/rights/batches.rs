@@ -107,7 +107,7 @@ pub fn denied_renames(
     for (at, pair) in (0..).zip(&args.rename_keys_map) {
         let from = on_name(volume, bucket, &pair.from_key_name, Right::Delete);
         let from = Need { purpose: Purpose::Renaming, ..from };
-        let to = on_name(volume, bucket, &pair.to_key_name, Right::Create);
+        let to = on_name(volume, bucket, &pair.to_key_name, Right::Create).name_only();
         if is_denied(&gate, &from)? || is_denied(&gate, &to)? {
             denied.push(at);
         }

@@ -180,7 +180,11 @@ impl<'a> Gate<'a> {
     }
 
     /// Fails if Ranger denies a permission, and returns whether Ranger has decided.
-    fn pass_ranger(&self, need: &Need<'_>, real: Option<&Bucket>) -> Result<bool, Failure> {
+    pub(super) fn pass_ranger(
+        &self,
+        need: &Need<'_>,
+        real: Option<&Bucket>,
+    ) -> Result<bool, Failure> {
         let ranger = self.ranger.as_ref().filter(|ranger| ranger.governs(&need.object));
         ranger.map_or(Ok(false), |ranger| ranger.pass(self, need, real).map(|_| true))
     }

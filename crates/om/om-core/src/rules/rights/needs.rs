@@ -41,6 +41,7 @@ pub(crate) struct Need<'a> {
     /// In an FSO bucket, everything below the key must grant the right too.
     pub(super) whole: bool,
     pub(super) purpose: Purpose,
+    pub(super) effect: Effect,
     /// The request creates a directory, through any interface.
     pub(super) makes_directory: bool,
     /// The version of the key, if the request names one.
@@ -84,6 +85,17 @@ pub(super) enum Purpose {
     NotDenied,
 }
 
+/// What a request does beyond what its right says. Only Ranger tells these apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Effect {
+    /// CREATE on a key stores its content, and so needs WRITE too.
+    Immediate,
+    /// CREATE only takes a name: for a directory, a rename, or content whose commit is authorized later.
+    NameOnly,
+    /// The OM will delete keys of the bucket on the caller's behalf.
+    ExpiresKeys,
+}
+
 impl<'a> Need<'a> {
     pub(super) fn new(object: Object<'a>, right: Right) -> Self {
         Self {
@@ -91,6 +103,7 @@ impl<'a> Need<'a> {
             right,
             whole: false,
             purpose: Purpose::Plain,
+            effect: Effect::Immediate,
             makes_directory: false,
             version: None,
             upload: None,
@@ -103,6 +116,10 @@ impl<'a> Need<'a> {
     /// Sets the action that policies are evaluated for.
     pub(super) fn with_action(self, action: Action) -> Self {
         Self { action: Some(action), ..self }
+    }
+
+    pub(super) fn name_only(self) -> Self {
+        Self { effect: Effect::NameOnly, ..self }
     }
 
     /// Applies the check to the version that the arguments name. Only for requests that honor
@@ -190,7 +207,7 @@ fn to_rename<'a>(volume: &'a str, bucket: &'a str, from: &'a str, to: &str) -> V
     let moved_from = Some(from);
     let mut needs = vec![
         Need { purpose: Purpose::Renaming, ..to_delete(volume, bucket, from) },
-        Need { moved_from, ..target },
+        Need { moved_from, ..target.name_only() },
     ];
     if to.is_empty() {
         // An empty target moves the source to the bucket root under its own name.
@@ -392,7 +409,7 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
             args!($field, |args| $need(args).with_action(Action::$action))
         };
     }
-    let create = |args| on_key(args, Right::Create);
+    let create = |args| on_key(args, Right::Create).name_only();
     let write = |args| on_key(args, Right::Write);
     let read = |args| on_path(args, Right::Read);
     let read_version = |args| on_path(args, Right::Read).of_version(args);

@@ -6,7 +6,7 @@ use om_proto::{BucketArgs, BucketInfo, KeyArgs, OmRequest, SetKeyPropertiesReque
 use s3_authz::{Action, BUCKET_ACL, OBJECT_ACL, OWNERSHIP_CONTROLS, POLICY, PUBLIC_ACCESS_BLOCK};
 
 use super::Right;
-use super::needs::{Need, Purpose, on_bucket, on_key};
+use super::needs::{Effect, Need, Purpose, on_bucket, on_key};
 
 pub(super) fn needs(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     let r = request;
@@ -100,13 +100,26 @@ fn of_change<'a>(request: &'a SetKeyPropertiesRequest) -> Vec<Need<'a>> {
 /// (`check_reserved`), but a Deny binds the owner too.
 fn of_bucket(args: &BucketArgs) -> Vec<Need<'_>> {
     let need = on_bucket(&args.volume_name, &args.bucket_name, Right::Write);
-    args.metadata.iter().filter_map(bucket_action).map(|action| need.not_denied(action)).collect()
+    let of_property = |property| {
+        Some(Need { effect: effect_of(property), ..need.not_denied(bucket_action(property)?) })
+    };
+    args.metadata.iter().filter_map(of_property).collect()
 }
 
 /// A user who may create a bucket by an ACL may give it properties, but a policy has to allow each of them.
 fn of_new_bucket(info: &BucketInfo) -> Vec<Need<'_>> {
     let need = on_bucket(&info.volume_name, &info.bucket_name, Right::Create);
-    info.metadata.iter().filter_map(bucket_action).map(|it| need.clone().with_action(it)).collect()
+    let of_property = |property| {
+        let need = need.clone().with_action(bucket_action(property)?);
+        Some(Need { effect: effect_of(property), ..need })
+    };
+    info.metadata.iter().filter_map(of_property).collect()
+}
+
+/// An empty value removes the property.
+fn effect_of(property: &KeyValue) -> Effect {
+    let has_rules = property.key == s3_lifecycle::PROPERTY && !property.value().is_empty();
+    if has_rules { Effect::ExpiresKeys } else { Effect::Immediate }
 }
 
 /// The action that sets a property of a bucket through S3.

@@ -3,6 +3,7 @@
 //! ```text
 //!  a volume            the right on it
 //!  a bucket or key     READ on the volume unless the caller owns it, then the right on the object; a key asks nothing about its bucket
+//!  a key's content     CREATE and WRITE, which Java's OM asks when a key is opened and when it is committed
 //!  a link              READ on it, then all that for its source
 //!  a prefix            always denied
 //! ```
@@ -18,7 +19,7 @@ use s3_authz::Action;
 
 use super::Right;
 use super::gate::Gate;
-use super::needs::{Need, Object, Purpose, on_bucket};
+use super::needs::{Effect, Need, Object, Purpose, on_bucket};
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::rows::names;
@@ -185,11 +186,16 @@ impl<'a> RangerCheck<'a> {
             Some(key) => Resource::Key(volume, bucket, key),
             None => Resource::Bucket(volume, bucket),
         };
-        if need.action == Some(Action::PutLifecycleConfiguration) {
-            // The OM will delete keys on the caller's behalf.
+        if need.effect == Effect::ExpiresKeys {
             self.require_all_below(gate, need, "", owner)?;
         }
         if need.purpose == Purpose::NotDenied {
+            let right = if need.action == Some(Action::PutObjectAcl) {
+                Right::WriteAcl
+            } else {
+                need.right
+            };
+            let need = &Need { right, ..need.clone() };
             return self.require_no_deny(gate, need, resource, owner).map(|()| Ground::NoPolicy);
         }
         // Java's OM asks nothing about the volume when it deletes or renames in a tree (`checkACLsWithFSO`).
@@ -211,6 +217,10 @@ impl<'a> RangerCheck<'a> {
             _ => self.require(gate, need, resource, owner)?,
         };
         if let Some((real, key)) = real.zip(key.as_deref()) {
+            if (need.right, need.effect) == (Right::Create, Effect::Immediate) {
+                let write = Need::new(need.object.clone(), Right::Write);
+                self.require(gate, &write, resource, owner)?;
+            }
             self.pass_moved_or_deleted(gate, need, real, key.trim_end_matches('/'), owner)?;
         }
         Ok(ground)

@@ -20,9 +20,8 @@ pub(crate) fn of_change<'a>(
     };
     Ok(match action {
         Action::MakeDirectory(_) if path.is_empty() => vec![to_stat(volume, bucket, path)],
-        Action::MakeDirectory(_) | Action::Create(_) => {
-            vec![on_name(volume, bucket, path, Right::Create)]
-        }
+        Action::MakeDirectory(_) => vec![on_name(volume, bucket, path, Right::Create).name_only()],
+        Action::Create(_) => vec![on_name(volume, bucket, path, Right::Create)],
         Action::Resume(_) => vec![on_name(volume, bucket, path, Right::Write)],
         Action::Append(_) | Action::Truncate(_) | Action::SetXattr(_) | Action::RemoveXattr(_) => {
             vec![to_edit(volume, bucket, path)]
@@ -70,7 +69,7 @@ pub(crate) fn of_query<'a>(
         Some(Question::Access(bits)) if Access::from_bits(*bits).contains(Access::WRITE) => {
             let write = match real.leaf(ns, name)? {
                 Leaf::File(_) => to_edit(volume, bucket, name),
-                _ => on_name(volume, bucket, name, Right::Create),
+                _ => on_name(volume, bucket, name, Right::Create).name_only(),
             };
             return Ok(vec![to_stat(volume, bucket, name), write]);
         }
