@@ -154,7 +154,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
                 self.reply(200, b"{}")
             case _ if parts[-1] != SERVICE or admin.fault == "has no service":
                 self.reply(404, f'"RANGER_ERROR_SERVICE_NOT_FOUND: ServiceName={parts[-1]}"'.encode())
-            case _ if parts[2] == admin.rejected:
+            case _ if parts[2] == admin.rejected or self.client_address[0] == admin.rejected_client:
                 self.reply(401)
             case _:
                 self.reply(*((304,) if known == version else (200, body)))
@@ -182,6 +182,8 @@ class RangerAdmin(http.server.ThreadingHTTPServer):
         self.fault: str | None = None
         # The document that the plugin's user may not download.
         self.rejected: str | None = None
+        # The address that may download nothing.
+        self.rejected_client: str | None = None
         # By the part of the path that names them.
         self.documents: dict[str, tuple[int, bytes]] = {}
         self.requests: list[tuple[str, str | None]] = []

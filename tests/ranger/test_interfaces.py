@@ -95,6 +95,25 @@ def test_the_right_to_create_a_key_does_not_suffice_to_write_it(guarded):
     assert guarded.run("sh", "key", "cat", f"s3v/{BUCKET}/secret/x") == "newer"
 
 
+def test_a_conversion_needs_the_right_to_write_every_key(guarded):
+    convert = ("sh", "bucket", "convert", f"s3v/{BUCKET}", "-t", "RATIS", "-r", "ONE")
+    guarded.denied(*convert, user="ann")
+    guarded.enforce(policy("*/*/*", [item("@public")]))
+    guarded.run(*convert, user="ann")
+
+
+def test_a_condition_on_tags_needs_no_policy_for_the_owner_of_the_bucket(guarded):
+    condition = {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}
+    rules = [
+        {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/*"},
+        {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/*", "Condition": condition},
+    ]
+    guarded.key_of("bob")
+    assert guarded.s3("ann", "PUT", f"/{BUCKET}?policy=", json.dumps({"Statement": rules}).encode())[0] == 204
+    guarded.enforce(policy("*/*/*", [item("bob")]))
+    assert guarded.s3("bob", "GET", f"/{BUCKET}/open/x") == (200, CONTENT)
+
+
 def test_s3_acls_need_the_accesses_for_acls(guarded):
     guarded.s3("ann", "PUT", f"/{BUCKET}?ownershipControls=", KEEPS_ACLS)
     requests = [

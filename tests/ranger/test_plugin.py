@@ -12,6 +12,7 @@ from tests.harness.ports import HOST, free_ports
 from tests.harness.ranger import RangerAdmin, item, policy
 from tests.ranger.guarded import SUPERUSER, Guarded
 
+CACHE_FILE = f"ozone_{ranger.SERVICE}.json"
 READS_VOLUME = ("sh", "volume", "info", "s3v")
 FOR_ANN = policy("s3v", [item("ann", "read")])
 SCRIPT = [{"type": "_expression", "values": ["IS_IN_GROUP('x')"]}]
@@ -55,6 +56,19 @@ def test_a_leader_without_policies_gives_way_to_one_that_has_them(start, admin):
         "om1 has led", lambda: guarded.attempt("admin", "om", "transfer", "-n", "om1") and "cannot serve as leader" in guarded.cluster.log("om1")
     )
     guarded.cluster.wait_for("another leader", lambda: guarded.attempt(*READS_VOLUME).returncode == 0)
+
+
+def test_a_follower_whose_downloads_fail_serves_no_reads(start, admin):
+    guarded = start(oms=3)
+    guarded.publish(FOR_ANN)
+    guarded.cluster.wait_for("the cache", lambda: all("ann" in (guarded.cache / om / CACHE_FILE).read_text() for om in guarded.cluster.oms))
+    guarded.configure({"policy.rest.url": f"http://{HOST}:{free_ports(1)}"})
+    guarded.restart("om3")
+    guarded.cluster.wait_for("om1", lambda: guarded.attempt("admin", "om", "transfer", "-n", "om1").returncode == 0)
+    guarded.publish()
+    guarded.cluster.wait_for("the revocation", lambda: all("ann" not in (guarded.cache / om / CACHE_FILE).read_text() for om in ("om1", "om2")))
+    for _ in range(30):
+        guarded.denied("-D", "ozone.client.follower.read.enabled=true", *READS_VOLUME, user="ann")
 
 
 def test_a_deleted_service_takes_its_policies_along_also_across_a_restart(start, admin):

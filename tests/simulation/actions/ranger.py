@@ -13,7 +13,7 @@ from tests.harness.ranger import RangerAdmin, item, policy
 from tests.simulation.actions.file_systems import hdfs_clients
 from tests.simulation.actions.secure import GROUPS, AccessControl, Secure, Users
 from tests.simulation.catalog import TOPICS, Feature, action
-from tests.simulation.clients.admin import problems, status
+from tests.simulation.clients.admin import leaders, problems, status
 from tests.simulation.clients.file_system import Refused
 from tests.simulation.clients.s3 import S3
 from tests.simulation.clients.users import command
@@ -29,6 +29,8 @@ READ_TIMEOUT_SECONDS = 30
 PORT = 6080
 # Everybody may create this key, but nobody may write it.
 UNWRITABLE = "unwritable"
+# Enough to meet each OM.
+FOLLOWER_READS = 10
 # These do not depend on what Ozone's ACLs or S3 grant.
 COMPATIBLE = ("hdfs", "two-gateways")
 
@@ -50,7 +52,7 @@ class Ranger(Sharing):
         self.admin = RangerAdmin(site.network.addresses[CLIENT], PORT).__enter__()
         # Who may read below each directory, who may not read a file, and the members of the only role.
         self.allowed, self.denied, self.team = dict.fromkeys(DIRECTORIES, "@public"), dict.fromkeys(PATHS, ""), "bob"
-        self.tagged = PATHS[0]
+        self.tagged, self.unwritable_for = PATHS[0], "write"
         self.publish()
         site.further_files.append(self.write_files)
         for name in site.oms:
@@ -70,7 +72,7 @@ class Ranger(Sharing):
             *(policy(path, everybody) for path in ("*", "*/*")),
             policy("other buckets", everybody, resources=others),
             policy(f"{bucket}/*", [item("@public", "write create delete list read_acl write_acl")]),
-            policy(f"{bucket}/{UNWRITABLE}", [item("@public", "read")], [item("@public", "write")]),
+            policy(f"{bucket}/{UNWRITABLE}", [item("@public", "read")], [item("@public", self.unwritable_for)]),
             *(policy(f"{bucket}/{directory}", [item("@public", "read")]) for directory in DIRECTORIES),
             *(policy(f"{bucket}/{directory}/*", [item(who, "read")]) for directory, who in self.allowed.items()),
             *(policy(f"{bucket}/{path}", deny=[item(who, "read")]) for path, who in self.denied.items()),
@@ -206,3 +208,25 @@ class RangerOutages(Fault):
                 admin.fault = None
             if self.run.latency.since(disturbance.began) == [disturbance] and not any("Ranger" in it for it in found):
                 raise Violation("truth: status does not name a failed Ranger Admin", f"it {fault}: {found}")
+
+    @action()
+    def reject_one_om(self, choice: random.Random) -> None:
+        """It misses a new deny, and a client prefers followers. Only as the leader may it apply the older policies."""
+        guard, om = self.run.feature(Ranger), choice.choice(self.site.oms)
+        reading = ("-D", "ozone.client.follower.read.enabled=true", "sh", "key", "cat", f"{guard.root}/{UNWRITABLE}")
+        with guard.survey.turn(), self.run.disturbance(f"Ranger Admin rejects {om}", 0, recovery=POLL_SECONDS) as disturbance:
+            if guard.admin.fault or leaders(status(self.site), "om") in ([], [om]):
+                raise Inapplicable
+            guard.admin.rejected_client, guard.unwritable_for = self.site.network.addresses[machine_of(om)], "read write"
+            try:
+                guard.publish()
+                time.sleep(POLL_SECONDS)
+                for _ in range(FOLLOWER_READS):
+                    try:
+                        command(self.run, choice.choice(USERS), *reading)
+                    except Refused as refusal:
+                        if refusal.kind != "AccessControl" and self.run.latency.since(disturbance.began) == [disturbance]:
+                            raise Violation("access: a follower passes a deny", f"{om} has older policies: {refusal}") from None
+            finally:
+                guard.admin.rejected_client, guard.unwritable_for = None, "write"
+                guard.publish()

@@ -212,7 +212,7 @@ impl RaftHandle {
         self.buffer.check().and_then(|()| self.server.check_log_space())
     }
 
-    /// Transfers leadership away while `om.db` cannot be written or read, or Ranger's policies are missing.
+    /// Transfers leadership away while `om.db` cannot be written or read, or Ranger's policies, roles or tags are missing.
     pub async fn give_way_while_unfit(
         self: Arc<Self>,
         tables: CurrentTables,
@@ -222,7 +222,7 @@ impl RaftHandle {
         let is_unfit = || {
             self.buffer.check().is_err()
                 || tables.read_failure(UNFIT_AFTER_FAILED_READ).is_some()
-                || ranger.as_ref().is_some_and(|it| !it.has_policies())
+                || ranger.as_ref().is_some_and(|it| !it.is_complete())
         };
         stop.run_until_cancelled(self.server.give_way_while(self.group, is_unfit)).await;
     }

@@ -394,6 +394,8 @@ impl Service {
         if !allowed
             || matches!(route_of(request), Route::Administration | Route::SnapshotDiff)
             || self.raft.suspension.check().is_err()
+            // The leader may know of a deny that this member does not.
+            || self.settings.ranger.as_ref().is_some_and(|ranger| !ranger.is_current())
         {
             return Err(elsewhere);
         }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::Settings;
-use crate::admin::Admin;
+use crate::admin::{Admin, Document};
 use crate::audit::Audit;
 use crate::refresh::Refresher;
 
@@ -125,6 +125,27 @@ impl Plugin {
         !self.engine.load().policies.service_name().is_empty()
     }
 
+    /// Whether the policies are there, and the roles and tags that they depend on.
+    pub fn is_complete(&self) -> bool {
+        self.has_policies() && self.missing().is_none()
+    }
+
+    /// Whether Ranger Admin has confirmed all documents in the last poll, and that poll is not overdue.
+    pub fn is_current(&self) -> bool {
+        let health = self.health.lock();
+        let age_max = self.settings.poll_interval + FIRST_POLL_TIMEOUT;
+        health.failures.is_empty() && health.confirmed.is_some_and(|it| it.elapsed() <= age_max)
+    }
+
+    /// A document that the policies depend on, and that has never been downloaded.
+    fn missing(&self) -> Option<Document> {
+        let engine = self.engine.load();
+        if engine.roles.version().is_none() && !engine.missing_roles().is_empty() {
+            return Some(Document::Roles);
+        }
+        engine.lacks_tags().then_some(Document::Tags)
+    }
+
     /// Queues the audit record of a decision. It never waits.
     pub fn record(&self, request: &Request<'_>, decision: &Decision<'_>) {
         if let Some(audit) = self.audit.get() {
@@ -178,17 +199,12 @@ impl Plugin {
         if !health.failures.is_empty() || is_overdue {
             let cause =
                 health.failures.first().map_or("Ranger Admin does not respond", String::as_str);
-            let engine = self.engine.load();
-            let lacks_roles =
-                engine.roles.version().is_none() && !engine.missing_roles().is_empty();
-            let (kind, missing) = if !self.has_policies() {
-                (Kind::RangerMissing, "")
-            } else if lacks_roles || engine.lacks_tags() {
-                (Kind::RangerIncomplete, if lacks_roles { "roles" } else { "tags" })
-            } else {
-                (Kind::RangerOutdated, "")
+            let finding = match self.missing() {
+                Some(document) => Finding::new(Kind::RangerIncomplete, document.to_string()),
+                None if self.has_policies() => Finding::new(Kind::RangerOutdated, ""),
+                None => Finding::new(Kind::RangerMissing, ""),
             };
-            found.push(Finding::new(kind, missing).because(cause).lasting(age));
+            found.push(finding.because(cause).lasting(age));
         }
         found.extend(
             health

@@ -218,6 +218,28 @@ impl Service {
         }
     }
 
+    /// Looks up the object of an access for an authorization decision, and returns it with the client that may see it. Ranger gives
+    /// the bucket's owner nothing, so the requester is tried first there.
+    async fn inspect(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &Access<'_>,
+    ) -> S3Result<(Key, OzoneClient)> {
+        let find = async |client: OzoneClient| -> S3Result<_> {
+            let found = self.find_version(&client, (&target.name, access.key), access.version);
+            let (version, _) = found.await?;
+            Ok((version.key, client))
+        };
+        if self.guards.uses_ranger() {
+            match Box::pin(find(self.client_of(&requester.in_ranger()))).await {
+                Err(error) if *error.code() == S3ErrorCode::AccessDenied => {}
+                found => return found,
+            }
+        }
+        find(self.inspector(target)).await
+    }
+
     /// Authorizes one action, and adds the condition keys of the object or upload to `access` if
     /// they are needed.
     ///
@@ -280,9 +302,7 @@ impl Service {
         if access.action != Action::GetObject || may_list(requester, target, access) {
             return false;
         }
-        let found = self
-            .find_version(&self.inspector(target), (&target.name, access.key), access.version)
-            .await;
+        let found = self.inspect(requester, target, access).await;
         found.is_err_and(|error| *error.code() == S3ErrorCode::NoSuchKey)
     }
 
@@ -292,10 +312,8 @@ impl Service {
         target: &Target,
         access: &mut Access<'_>,
     ) -> S3Result<Decision> {
-        let (client, object_path) = (self.inspector(target), (&*target.name, access.key));
-        let found = self.find_version(&client, object_path, access.version).await;
-        let key: Option<Key> = match found {
-            Ok((version, _)) => Some(version.key),
+        let found = match self.inspect(requester, target, access).await {
+            Ok(found) => Some(found),
             Err(error) if !is_absent(&error) => return Err(error),
             Err(error) => {
                 let is_read = !access.creates && access.action().object_permission().is_some();
@@ -307,11 +325,12 @@ impl Service {
                 None
             }
         };
+        let key = found.as_ref().map(|(key, _)| key);
         key.iter().for_each(|key| access.set_tags(key));
         if access.creates {
-            return Ok(access.authorize_write(requester, target, key.as_ref()));
+            return Ok(access.authorize_write(requester, target, key));
         }
-        let Some(key) = key else {
+        let Some((key, client)) = found else {
             return Ok(access.authorize(requester, target, Object::Unknown));
         };
         let bucket_owner = target.owner();

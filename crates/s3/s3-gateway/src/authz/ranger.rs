@@ -19,13 +19,17 @@ use crate::service::Service;
 /// The user that Ranger is asked about for an anonymous request.
 const ANONYMOUS: &str = "anonymous";
 
+impl Requester {
+    /// Whom Ranger is asked about.
+    pub(super) fn in_ranger(&self) -> Caller {
+        self.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
+    }
+}
+
 impl Service {
     /// The user as whom a request that S3 has granted runs: its `grantor`, unless that would pass a deny of Ranger.
     pub(crate) fn acting_for(&self, requester: &Requester, grantor: Caller) -> Caller {
-        if !self.guards.uses_ranger() {
-            return grantor;
-        }
-        requester.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
+        if self.guards.uses_ranger() { requester.in_ranger() } else { grantor }
     }
 
     /// Java's gateway looks up the volume, the bucket, a directory or an ACL for some operations that need no such request here. Policies are written

@@ -92,8 +92,8 @@ pub(super) enum Effect {
     Immediate,
     /// CREATE only takes a name: for a directory, a rename, or content whose commit is authorized later.
     NameOnly,
-    /// The OM will delete keys of the bucket on the caller's behalf.
-    ExpiresKeys,
+    /// The OM will use this right on the keys of the bucket on the caller's behalf, to expire or convert them.
+    Delegates(Right),
 }
 
 impl<'a> Need<'a> {

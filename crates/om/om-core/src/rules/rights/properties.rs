@@ -119,7 +119,7 @@ fn of_new_bucket(info: &BucketInfo) -> Vec<Need<'_>> {
 /// An empty value removes the property.
 fn effect_of(property: &KeyValue) -> Effect {
     let has_rules = property.key == s3_lifecycle::PROPERTY && !property.value().is_empty();
-    if has_rules { Effect::ExpiresKeys } else { Effect::Immediate }
+    if has_rules { Effect::Delegates(Right::Delete) } else { Effect::Immediate }
 }
 
 /// The action that sets a property of a bucket through S3.

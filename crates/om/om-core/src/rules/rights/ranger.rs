@@ -13,7 +13,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use om_proto::ozone_obj::ObjectType;
-use om_proto::{OmRequest, Status};
+use om_proto::{OmRequest, Status, conversion};
 use ranger_policy::{Access, Decision, Engine, Ground, Request, Resource};
 use s3_authz::Action;
 
@@ -186,8 +186,8 @@ impl<'a> RangerCheck<'a> {
             Some(key) => Resource::Key(volume, bucket, key),
             None => Resource::Bucket(volume, bucket),
         };
-        if need.effect == Effect::ExpiresKeys {
-            self.require_all_below(gate, need, "", owner)?;
+        if let Effect::Delegates(right) = need.effect {
+            self.require_all_below(gate, need, right, "", owner)?;
         }
         if need.purpose == Purpose::NotDenied {
             let right = if need.action == Some(Action::PutObjectAcl) {
@@ -243,7 +243,7 @@ impl<'a> RangerCheck<'a> {
             |name: &str| Ok::<_, Failure>(matches!(real.leaf(gate.ns, name)?, Leaf::Folder(_)));
         match need.moved_from.map(|from| real.key_name(from)) {
             _ if !is_folder(key)? => Ok(()),
-            None => self.require_all_below(gate, need, &format!("{key}/"), owner),
+            None => self.require_all_below(gate, need, Right::Delete, &format!("{key}/"), owner),
             Some(from) => {
                 let ((volume, bucket), target) =
                     (real.names(), format!("{key}/{}", names::leaf(&from)));
@@ -252,11 +252,12 @@ impl<'a> RangerCheck<'a> {
         }
     }
 
-    /// Requires DELETE on every key that could have this prefix.
+    /// Requires a right on every key that could have this prefix.
     fn require_all_below(
         &self,
         gate: &Gate<'_>,
         need: &Need<'_>,
+        right: Right,
         prefix: &str,
         owner: Option<&str>,
     ) -> Result<(), Failure> {
@@ -267,7 +268,7 @@ impl<'a> RangerCheck<'a> {
         };
         let keys =
             Resource::KeysWithPrefix(object.volume, object.bucket.unwrap_or_default(), prefix);
-        self.require(gate, &Need::new(object, Right::Delete), keys, owner).map(drop)
+        self.require(gate, &Need::new(object, right), keys, owner).map(drop)
     }
 }
 
@@ -305,7 +306,13 @@ pub(super) fn of_bucket_properties(request: &OmRequest) -> Vec<Need<'_>> {
         };
         rights.extend(Some(right).filter(|right| !rights.contains(right)));
     }
-    rights.into_iter().map(|right| on_bucket(&args.volume_name, &args.bucket_name, right)).collect()
+    let need = |right| on_bucket(&args.volume_name, &args.bucket_name, right);
+    let mut needs: Vec<_> = rights.into_iter().map(need).collect();
+    // An empty value cancels a conversion.
+    if args.metadata.iter().any(|it| it.key == conversion::PROPERTY && !it.value().is_empty()) {
+        needs[0].effect = Effect::Delegates(Right::Write);
+    }
+    needs
 }
 
 /// Whether a change of a bucket also takes its owner or an administrator, as snapshots and their schedules do.
