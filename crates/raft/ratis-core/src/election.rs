@@ -335,9 +335,12 @@ impl Core {
         if recognized && phase == Phase::Election {
             // Adopt the candidate's term even if its log is too old to get the vote.
             let raised = request.candidate_term > self.hard.term;
+            let led = self.leading().is_some();
             self.step_back(request.candidate_term);
             if granted {
                 self.hard.voted_for = Some(candidate.clone());
+            } else if led {
+                self.hurry_after_deposition();
             }
             if (raised || granted) && !planted!(self, VoteNotSaved) {
                 self.save_vote();

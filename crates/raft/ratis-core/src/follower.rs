@@ -154,15 +154,22 @@ impl Core {
             self.granted_until = 0;
         }
         self.leader = None;
+        self.hurry();
+        self.announce();
+    }
+
+    /// Makes a leader that a higher term has deposed ask for pre-votes shortly. The candidate of that term may lose, because this
+    /// leader's last entries have reached the other voters, and all of them would then wait for a whole timeout.
+    pub(crate) fn hurry_after_deposition(&mut self) {
+        if self.settings.pre_vote {
+            self.hurry();
+        }
+    }
+
+    fn hurry(&mut self) {
         self.hurry_until = self.now.saturating_add(self.settings.election_timeout_max);
         self.hurried_elections = 0;
-        let timeout = self.next_election_timeout();
-        let now = self.now;
-        if let RoleState::Follower(following) = &mut self.role {
-            following.last_contact = now;
-            following.timeout = timeout;
-        }
-        self.announce();
+        self.reset_election_timer();
     }
 
     // ---- appending ----------------------------------------------------------------------------

@@ -568,6 +568,7 @@ impl Core {
         let caught_up = self.peer(from).is_some_and(|peer| peer.caught_up);
         if caught_up && their_term > self.hard.term {
             self.become_follower(their_term, None);
+            self.hurry_after_deposition();
         }
     }
 

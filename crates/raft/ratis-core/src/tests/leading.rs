@@ -425,3 +425,15 @@ fn a_follower_that_answers_heartbeats_but_no_entries_stays_silent() {
     a.replied("b", &heartbeat, AppendResult::Success, None, 1);
     assert!(a.core.peer(&PeerId::from("b")).unwrap().is_silent(a.now, 40));
 }
+
+#[test]
+fn a_leader_that_a_candidate_with_a_shorter_log_deposes_campaigns_long_before_its_timeout() {
+    let mut a = ready();
+    a.propose();
+    a.flush();
+    assert!(!a.grants("b", 2, false, Some(TermIndex::new(1, 0))));
+    a.flush();
+    a.wait(10);
+    let asks = a.asks();
+    assert!(!asks.is_empty() && asks.iter().all(|(_, request)| request.pre_vote), "{:?}", a.did);
+}
