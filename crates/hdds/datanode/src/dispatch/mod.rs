@@ -170,9 +170,13 @@ impl Dispatcher {
         }
         let container = self.admit(kind, &request)?;
         let volume = container.volume().clone();
+        let queued = self.queue(&container, &request, space::payload_bytes(&request))?;
         let task = {
             let (this, request) = (self.clone(), request.clone());
-            move || Ok(this.run(kind, &container, &request, Origin::Direct))
+            move || {
+                let _queued = queued;
+                Ok(this.run(kind, &container, &request, Origin::Direct))
+            }
         };
         if is_read(kind, &request) {
             volume.threads.read(task).wait().await?

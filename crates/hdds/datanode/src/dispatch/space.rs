@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use container_store::{
-    Code, Container, ReplicaState, StoreError, Volume, WritePriority, WriteStage,
+    Code, Container, QueuedWrite, ReplicaState, StoreError, Volume, WritePriority, WriteStage,
 };
 use hdds_client::reserve::Reserve;
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, KeyValue, Type};
@@ -49,6 +49,13 @@ pub(super) fn priority(request: &Request) -> WritePriority {
     }
 }
 
+/// The data that a request really carries, whatever length it claims.
+pub(super) fn payload_bytes(request: &Request) -> u64 {
+    let chunk = request.write_chunk.as_deref().and_then(|write| write.data.as_ref());
+    let small = request.put_small_file.as_deref().map(|small| &small.data);
+    chunk.or(small).map_or(0, |data| data.len() as u64)
+}
+
 fn data_bytes(request: &Request) -> u64 {
     let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
     let small = request.put_small_file.as_deref().map(|small| &small.chunk_info);
@@ -67,6 +74,27 @@ impl Dispatcher {
             self.check_space(&container, request, WriteStage::Admission(data_bytes(request)))?;
         }
         Ok(container)
+    }
+
+    /// Counts an admitted write that bypasses the Raft log against the free space, until its disk thread is done with it. Otherwise
+    /// concurrent writes would all see the same free space, and take the reserve that deletions need.
+    pub(crate) fn queue(
+        &self,
+        container: &Container,
+        request: &Request,
+        bytes: u64,
+    ) -> Result<Option<QueuedWrite>, StoreError> {
+        if bytes == 0 {
+            return Ok(None);
+        }
+        let volume = container.volume();
+        let queued = volume.count_queued(bytes);
+        if volume.usage().is_some_and(|usage| usage.available == 0)
+            && priority(request) == WritePriority::Ordinary
+        {
+            return Err(out_of_space(container));
+        }
+        Ok(Some(queued))
     }
 
     /// As [`Self::admit`], for a chunk whose entry is being appended to the Raft log.
@@ -125,13 +153,13 @@ impl Dispatcher {
         if volume.admits(priority, stage) {
             return Ok(());
         }
-        Err(StoreError::new(
-            Code::DiskOutOfSpace,
-            format!(
-                "Container write failed: volume {} is out of space for container {}",
-                volume.root().display(),
-                container.id()
-            ),
-        ))
+        Err(out_of_space(container))
     }
+}
+
+fn out_of_space(container: &Container) -> StoreError {
+    let (volume, id) = (container.volume().root().display(), container.id());
+    let message =
+        format!("Container write failed: volume {volume} is out of space for container {id}");
+    StoreError::new(Code::DiskOutOfSpace, message)
 }

@@ -94,7 +94,9 @@ impl BlockStream {
         let container =
             self.dispatcher.admit(Type::WriteChunk, &self.request).map_err(to_exception)?;
         let (dispatcher, volume) = (self.dispatcher.clone(), container.volume().clone());
+        let queued = dispatcher.queue(&container, &self.request, bytes).map_err(to_exception)?;
         let pending = volume.threads.write(self.local_id.cast_unsigned(), move || {
+            let _queued = queued;
             let begun = Instant::now();
             let done = step(&dispatcher.store, &container);
             dispatcher.metrics.done(kind, begun.elapsed(), bytes, done.is_err());
