@@ -3,7 +3,7 @@
 //! | the datanode | the read is hedged |
 //! |---|---|
 //! | is silent | at once |
-//! | responds to probes | after [`SLOW`], within a budget of 1 % of the reads |
+//! | responds to probes | after [`SLOW`], within a budget of 1 % of the reads, and once in [`FREE_INTERVAL`] beyond it |
 //! | has lost such a race | after [`KNOWN_SLOW`] |
 //! | any | after [`STUCK`] |
 //!
@@ -11,6 +11,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::{Datanodes, Node};
 
@@ -27,19 +30,26 @@ const READS_PER_HEDGE: u64 = 100;
 /// The budget, in reads, of a new client and at most.
 const BUDGET_INITIAL: u64 = 2 * READS_PER_HEDGE;
 const BUDGET_MAX: u64 = 10 * READS_PER_HEDGE;
+/// A client that reads seldom would otherwise stay without a budget long after the fault that has used it up.
+const FREE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of reads over which the latency is averaged.
 const AVERAGED_READS: u64 = 32;
 
 /// The hedging budget of a connection pool, and the latency of its reads.
 pub(crate) struct Hedging {
     budget: AtomicU64,
+    last_spent: Mutex<Instant>,
     /// 0 until a read has succeeded.
     latency_us: AtomicU64,
 }
 
 impl Default for Hedging {
     fn default() -> Self {
-        Self { budget: BUDGET_INITIAL.into(), latency_us: 0.into() }
+        Self {
+            budget: BUDGET_INITIAL.into(),
+            last_spent: Instant::now().into(),
+            latency_us: 0.into(),
+        }
     }
 }
 
@@ -71,7 +81,14 @@ impl Hedging {
     }
 
     fn spend(&self) -> bool {
-        self.budget.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(READS_PER_HEDGE)).is_ok()
+        let mut last_spent = self.last_spent.lock();
+        let pay = |left: u64| left.checked_sub(READS_PER_HEDGE);
+        let may = last_spent.elapsed() >= FREE_INTERVAL
+            || self.budget.fetch_update(Relaxed, Relaxed, pay).is_ok();
+        if may {
+            *last_spent = Instant::now();
+        }
+        may
     }
 }
 
@@ -88,5 +105,18 @@ impl Datanodes {
             || waited >= hedging.slow_after() && hedging.spend()
             || waited >= hedging.delay(KNOWN_SLOW) && self.is_avoided(node)
             || waited >= hedging.stuck_after()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_without_a_budget_hedges_one_read_after_a_quiet_interval() {
+        let hedging = Hedging::default();
+        while hedging.spend() {}
+        tokio::time::sleep(FREE_INTERVAL).await;
+        assert_eq!([hedging.spend(), hedging.spend()], [true, false]);
     }
 }
