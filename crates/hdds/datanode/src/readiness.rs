@@ -35,9 +35,11 @@ impl Rejoining {
         let identity = node.identity.lock().clone();
         let (own, ip) = (&identity.id.to_string(), identity.ip_address.parse().ok());
         let needs_leaders = node.heartbeats.since_first_success().is_none_or(|it| it < LEADER_WAIT);
-        // SCM closes a pipeline whose member has stopped or moved, and a leader of Java never lets the latter rejoin.
+        // SCM closes a pipeline whose member has lost its log, stopped or moved, and a leader of Java never lets the latter rejoin.
         let may_rejoin = |info: &GroupInfo| {
-            info.stopped.is_none() && !ip.is_some_and(|ip| has_moved(info, own, ip))
+            info.stopped.is_none()
+                && !info.is_abandoned()
+                && !ip.is_some_and(|ip| has_moved(info, own, ip))
         };
         let groups = raft.groups().into_iter().filter_map(|id| raft.info(id)).filter(may_rejoin);
         for info in groups.filter(|it| needs_leaders || it.leadership.leader.is_some()) {

@@ -197,6 +197,8 @@ pub(crate) struct Group {
     pub retry: Mutex<RetryCache>,
     pub leadership: watch::Sender<Leadership>,
     pub leaderless_since: Mutex<Option<std::time::Instant>>,
+    /// The peers whose last response to a vote request was that they do not run the group.
+    pub absent_voters: Mutex<Vec<PeerId>>,
     /// Why this member no longer takes part in the group.
     pub stopped: std::sync::OnceLock<String>,
     /// When the event loop needs its next tick, in milliseconds of the engine's clock.
@@ -241,6 +243,7 @@ impl Group {
             retry: Mutex::new(retry),
             leadership: watch::Sender::new(leadership),
             leaderless_since: Mutex::new(Some(std::time::Instant::now())),
+            absent_voters: Mutex::default(),
             stopped: std::sync::OnceLock::new(),
             deadline: AtomicU64::new(0),
             ticking: AtomicBool::new(false),
@@ -351,6 +354,7 @@ impl Group {
             commits: self.commits().as_ref().clone(),
             directory: self.directory.clone(),
             without_leader: self.leaderless_since.lock().map(|since| since.elapsed()),
+            absent_voters: self.absent_voters.lock().len(),
             stopped: self.stopped.get().cloned(),
         }
     }

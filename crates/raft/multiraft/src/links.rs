@@ -201,9 +201,15 @@ impl Links {
                     // Nothing is ever sent, so this returns when the channel closes.
                     let _ = earlier.changed().await;
                 }
-                client.vote(request.clone()).await.inspect_err(|status| {
+                let reply = client.vote(request.clone()).await.inspect_err(|status| {
                     tracing::debug!(group = %group.id, %peer, error = status.message(), "vote request failed");
-                })
+                });
+                let mut absent = group.absent_voters.lock();
+                absent.retain(|other| *other != peer);
+                if reply.as_ref().is_err_and(|status| means_no_group(status.message(), group.id)) {
+                    absent.push(peer.clone());
+                }
+                reply
             };
             let reply = tokio::time::timeout(vote_timeout, vote).await.ok().and_then(Result::ok);
             group.send(Event::Answer(peer, PeerAnswer::Vote(Box::new(request), reply)));
@@ -316,8 +322,7 @@ impl Links {
         link.heartbeat = None;
         let pause = BACKOFF_MIN_MS.saturating_mul(1 << link.failures.min(10)).min(BACKOFF_MAX_MS);
         link.failures += 1;
-        link.lacks_group = reason == RaftError::GroupMismatch(self.group.id).to_string()
-            || reason == group_closed(self.group.id);
+        link.lacks_group = means_no_group(reason, self.group.id);
         if link.failures.is_multiple_of(FAILURES_PER_LOG_LINE) {
             tracing::warn!(
                 group = %self.group.id, %peer, reason, failures = link.failures,
@@ -414,4 +419,9 @@ async fn fill_bulk(group: &Group, entries: &mut Vec<LogEntryProto>, bytes_max: u
         count += 1;
     }
     entries.truncate(count);
+}
+
+/// Whether a peer's error says that it is reachable, but does not run the group.
+fn means_no_group(reason: &str, id: crate::GroupId) -> bool {
+    reason == RaftError::GroupMismatch(id).to_string() || reason == group_closed(id)
 }

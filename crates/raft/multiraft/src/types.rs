@@ -67,6 +67,8 @@ pub struct GroupInfo {
     pub directory: PathBuf,
     /// For how long this member has known no leader.
     pub without_leader: Option<Duration>,
+    /// How many members have responded to its last vote request that they do not run the group.
+    pub absent_voters: usize,
     /// Why this member no longer takes part in the group.
     pub stopped: Option<String>,
 }
@@ -75,6 +77,11 @@ impl GroupInfo {
     /// A follower whose applied index trails the highest commit index by more entries than this is
     /// not ready.
     const LAG_ENTRIES_MAX: u64 = 10_000;
+
+    /// Whether it has no leader, and too few members still run the group to elect one.
+    pub fn is_abandoned(&self) -> bool {
+        self.leadership.leader.is_none() && 2 * self.absent_voters >= self.peers.len().max(1)
+    }
 
     /// Describes the role of the member with id `own`, if it is ready to serve.
     ///
