@@ -1,6 +1,7 @@
 """No interface passes a deny of Ranger, whatever S3 policies, ACLs, modes or ownership allow."""
 
 import json
+import re
 import urllib.error
 import urllib.request
 
@@ -114,6 +115,31 @@ def test_a_condition_on_tags_needs_no_policy_for_the_owner_of_the_bucket(guarded
     assert guarded.s3("bob", "GET", f"/{BUCKET}/open/x") == (200, CONTENT)
 
 
+def test_a_condition_on_an_upload_needs_no_policy_for_the_owner_of_the_bucket(guarded):
+    condition = {"StringNotEquals": {"s3:x-amz-acl": "bucket-owner-full-control"}}
+    rules = [
+        {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{BUCKET}/*"},
+        {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{BUCKET}/*", "Condition": condition},
+    ]
+    guarded.key_of("bob")
+    assert guarded.s3("ann", "PUT", f"/{BUCKET}?policy=", json.dumps({"Statement": rules}).encode())[0] == 204
+    guarded.enforce(policy("*/*/*", [item("bob")]))
+    _, begun = guarded.s3("bob", "POST", f"/{BUCKET}/big?uploads=", headers={"x-amz-acl": "bucket-owner-full-control"})
+    upload = re.findall(r"<UploadId>(.*?)<", begun.decode())[0]
+    assert guarded.s3("bob", "PUT", f"/{BUCKET}/big?partNumber=1&uploadId={upload}", CONTENT)[0] == 200
+
+
+def test_bypassing_a_retention_needs_the_right_to_set_it(guarded):
+    assert guarded.s3("ann", "PUT", "/locked", headers={"x-amz-bucket-object-lock-enabled": "true"})[0] == 200
+    assert guarded.s3("ann", "PUT", "/locked/x", CONTENT)[0] == 200
+    retention = b"<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>"
+    assert guarded.s3("ann", "PUT", "/locked/x?retention=", retention)[0] == 200
+    version = re.findall(r"<VersionId>(.*?)<", guarded.s3("ann", "GET", "/locked?versions=")[1].decode())[0]
+    for denied, status in (("ann", 403), ("bob", 204)):
+        guarded.enforce(policy("*/*/*", [item("@public")], [item(denied, "write_acl")]))
+        assert guarded.s3("ann", "DELETE", f"/locked/x?versionId={version}", headers={"x-amz-bypass-governance-retention": "true"})[0] == status
+
+
 def test_s3_acls_need_the_accesses_for_acls(guarded):
     guarded.s3("ann", "PUT", f"/{BUCKET}?ownershipControls=", KEEPS_ACLS)
     requests = [
@@ -164,7 +190,7 @@ def test_a_block_volume_cannot_be_created_or_deleted_against_it(guarded):
 
 
 @pytest.mark.parametrize("checks_subtrees", [False, True])
-def test_deleting_a_directory_asks_about_what_is_below_it_only_if_configured(start, checks_subtrees):
+def test_deleting_or_renaming_a_directory_asks_about_what_is_below_it_only_if_configured(start, checks_subtrees):
     guarded = start(settings={"ozonide.ranger.subtrees.checked": checks_subtrees})
     guarded.run("sh", "bucket", "create", f"s3v/{BUCKET}", "--layout", "FILE_SYSTEM_OPTIMIZED")
     for key in ("top/secret/x", "other/x"):
@@ -173,6 +199,10 @@ def test_deleting_a_directory_asks_about_what_is_below_it_only_if_configured(sta
     root = f"ofs://{guarded.cluster.om}/s3v/{BUCKET}"
     guarded.run("fs", "-rm", "-r", "-skipTrash", f"{root}/other", user="bob")
     assert bool(guarded.attempt("fs", "-rm", "-r", "-skipTrash", f"{root}/top", user="bob").returncode) == checks_subtrees
+    guarded.put(f"s3v/{BUCKET}/moved/x", CONTENT)
+    guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/closed/*", deny=[item("bob", "create")]))
+    guarded.run("fs", "-mv", f"{root}/moved", f"{root}/free", user="bob")
+    assert bool(guarded.attempt("fs", "-mv", f"{root}/free", f"{root}/closed", user="bob").returncode) == checks_subtrees
 
 
 def test_changes_to_tenants_are_rejected_by_name(start):

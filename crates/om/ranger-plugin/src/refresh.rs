@@ -79,6 +79,12 @@ impl Refresher {
                 Ok(Download::Changed(json, part)) => {
                     let version = self.take(part, json.clone()).await.unwrap_or(-1);
                     tracing::info!(version, "downloaded Ranger's {document}");
+                    if let Some(known) = known.filter(|known| version < known.version) {
+                        tracing::warn!(
+                            "the version of Ranger's {document} has gone down from {} to {version}; check that all Ranger Admins use one database",
+                            known.version
+                        );
+                    }
                     self.known[document as usize] = Some(Known { version, activated_ms: now_ms() });
                     (has_changed, self.uncached[document as usize]) = (true, Some(json));
                 }

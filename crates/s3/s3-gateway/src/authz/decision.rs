@@ -211,26 +211,20 @@ impl Service {
 
     /// Returns the client that looks up objects for an authorization decision. It acts as the
     /// bucket owner if that is known.
-    pub(super) fn inspector(&self, target: &Target) -> OzoneClient {
+    fn inspector(&self, target: &Target) -> OzoneClient {
         match target.owner() {
             "" => self.own_client().clone(),
             owner => self.client_of(&Caller::new(owner)),
         }
     }
 
-    /// Looks up the object of an access for an authorization decision, and returns it with the client that may see it. Ranger gives
-    /// the bucket's owner nothing, so the requester is tried first there.
-    async fn inspect(
+    /// Runs a lookup for an authorization decision. Ranger gives the bucket's owner nothing, so the requester is tried first there.
+    async fn inspect<T, F: Future<Output = S3Result<T>>>(
         &self,
         requester: &Requester,
         target: &Target,
-        access: &Access<'_>,
-    ) -> S3Result<(Key, OzoneClient)> {
-        let find = async |client: OzoneClient| -> S3Result<_> {
-            let found = self.find_version(&client, (&target.name, access.key), access.version);
-            let (version, _) = found.await?;
-            Ok((version.key, client))
-        };
+        find: impl Fn(OzoneClient) -> F,
+    ) -> S3Result<T> {
         if self.guards.uses_ranger() {
             match Box::pin(find(self.client_of(&requester.in_ranger()))).await {
                 Err(error) if *error.code() == S3ErrorCode::AccessDenied => {}
@@ -238,6 +232,21 @@ impl Service {
             }
         }
         find(self.inspector(target)).await
+    }
+
+    /// Returns the object of an access, with the client that may see it.
+    async fn inspect_object(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &Access<'_>,
+    ) -> S3Result<(Key, OzoneClient)> {
+        let (path, version) = ((&*target.name, access.key), access.version);
+        let find = |client| async move {
+            let (found, _) = self.find_version(&client, path, version).await?;
+            Ok((found.key, client))
+        };
+        self.inspect(requester, target, find).await
     }
 
     /// Authorizes one action, and adds the condition keys of the object or upload to `access` if
@@ -302,7 +311,7 @@ impl Service {
         if access.action != Action::GetObject || may_list(requester, target, access) {
             return false;
         }
-        let found = self.inspect(requester, target, access).await;
+        let found = self.inspect_object(requester, target, access).await;
         found.is_err_and(|error| *error.code() == S3ErrorCode::NoSuchKey)
     }
 
@@ -312,7 +321,7 @@ impl Service {
         target: &Target,
         access: &mut Access<'_>,
     ) -> S3Result<Decision> {
-        let found = match self.inspect(requester, target, access).await {
+        let found = match self.inspect_object(requester, target, access).await {
             Ok(found) => Some(found),
             Err(error) if !is_absent(&error) => return Err(error),
             Err(error) => {
@@ -384,8 +393,10 @@ impl Service {
         without_upload: Decision,
     ) -> S3Result<Decision> {
         let upload = PartOf { volume: self.volume(), bucket: &target.name, key: access.key, id };
-        let upload = match self.inspector(target).list_parts(upload, 0, 0).await.map_err(errors::of)
-        {
+        let find = |client: OzoneClient| async move {
+            client.list_parts(upload, 0, 0).await.map_err(errors::of)
+        };
+        let upload = match self.inspect(requester, target, find).await {
             Ok(upload) => upload,
             Err(error) if is_absent(&error) || *error.code() == S3ErrorCode::AccessDenied => {
                 return Ok(without_upload);

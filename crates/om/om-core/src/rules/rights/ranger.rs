@@ -44,7 +44,8 @@ pub trait RangerPlugin: std::fmt::Debug + Send + Sync {
 pub struct Ranger {
     /// Where the policies come from.
     pub plugin: Arc<dyn RangerPlugin>,
-    /// `ozonide.ranger.subtrees.checked`: deleting or renaming a directory needs DELETE on all that can be below it.
+    /// `ozonide.ranger.subtrees.checked`: deleting or renaming a directory needs DELETE on all that can be below it, and CREATE
+    /// on all that can be below its new name.
     pub checks_subtrees: bool,
     /// `ozone.om.enable.ofs.shared.tmp.dir`.
     pub has_shared_tmp: bool,
@@ -190,10 +191,9 @@ impl<'a> RangerCheck<'a> {
             self.require_all_below(gate, need, right, "", owner)?;
         }
         if need.purpose == Purpose::NotDenied {
-            let right = if need.action == Some(Action::PutObjectAcl) {
-                Right::WriteAcl
-            } else {
-                need.right
+            let right = match need.action {
+                Some(Action::PutObjectAcl | Action::BypassGovernanceRetention) => Right::WriteAcl,
+                _ => need.right,
             };
             let need = &Need { right, ..need.clone() };
             return self.require_no_deny(gate, need, resource, owner).map(|()| Ground::NoPolicy);
@@ -241,15 +241,22 @@ impl<'a> RangerCheck<'a> {
         }
         let is_folder =
             |name: &str| Ok::<_, Failure>(matches!(real.leaf(gate.ns, name)?, Leaf::Folder(_)));
-        match need.moved_from.map(|from| real.key_name(from)) {
-            _ if !is_folder(key)? => Ok(()),
-            None => self.require_all_below(gate, need, Right::Delete, &format!("{key}/"), owner),
-            Some(from) => {
-                let ((volume, bucket), target) =
-                    (real.names(), format!("{key}/{}", names::leaf(&from)));
-                self.require_no_deny(gate, need, Resource::Key(volume, bucket, &target), owner)
-            }
+        let below = |right, directory: &str| {
+            self.require_all_below(gate, need, right, &format!("{directory}/"), owner)
+        };
+        let Some(from) = need.moved_from.map(|from| real.key_name(from)) else {
+            return if is_folder(key)? { below(Right::Delete, key) } else { Ok(()) };
+        };
+        let mut target = key.to_owned();
+        if is_folder(key)? {
+            let (volume, bucket) = real.names();
+            target = format!("{key}/{}", names::leaf(&from));
+            self.require_no_deny(gate, need, Resource::Key(volume, bucket, &target), owner)?;
         }
+        if self.settings.checks_subtrees && is_folder(&from)? {
+            below(Right::Create, &target)?;
+        }
+        Ok(())
     }
 
     /// Requires a right on every key that could have this prefix.
