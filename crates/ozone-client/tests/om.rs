@@ -244,7 +244,7 @@ async fn keys_are_listed_page_after_page() {
 /// own names, from the start on.
 fn list_status(request: &OmRequest, tree: &[&str]) -> OmResponse {
     let list = request.list_status_request.as_ref().unwrap();
-    let folder = &list.key_args.key_name;
+    let folder = list.key_args.key_name.trim_end_matches('/');
     let inside = if folder.is_empty() { String::new() } else { format!("{folder}/") };
     let mut children: Vec<&str> = tree
         .iter()
