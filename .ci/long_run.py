@@ -13,17 +13,18 @@ from scheduler import ALONE, Step, needs
 ROOT = Path(__file__).resolve().parents[1]
 
 RAFT = ("crates/raft/",)
-BLOCK_LAYER = ("crates/hdds", "crates/support/ozone-db", *RAFT)
+BLOCK_LAYER = ("crates/hdds", "crates/blocks/", "crates/support/ozone-db", *RAFT)
 NAMESPACE = ("crates/om", "crates/ozone-client")
 HDFS = (*NAMESPACE, "crates/gateways/hdfs-gateway", "crates/hadoop/")
+S3 = ("crates/s3/", "crates/gateways/s3-gateway", *NAMESPACE)
 DISKS = ("crates/gateways/nbd", "crates/gateways/block-volume", "crates/ozone/src/disk")
 # What a test covers beside its folder and the harness, by the first prefix that matches its id.
 COVERS = {
-    ("s3/", "ceph/"): ("crates/s3/", *NAMESPACE),
+    ("s3/", "ceph/"): S3,
     ("hdfs", "engines/", "contract/", "faults/test_lease"): HDFS,
     ("nbd/",): DISKS,
-    ("ranger/",): ("crates/s3/", *NAMESPACE),
-    ("console/", "faults/test_status"): ("crates/gateways/recon", "crates/commands/cluster-status"),
+    ("ranger/",): S3,
+    ("console/", "faults/test_status"): ("crates/console/recon", "crates/commands/cluster-status"),
     ("kubernetes/",): ("deploy/", "docs/deploy/kubernetes.md", "crates/"),
     ("deploy/",): ("deploy/", "tools/package", "crates/ozone/", "README.md", "docs/quick-start.md"),
     ("faults/test_archive", "faults/test_recovery", "faults/test_restore"): (*NAMESPACE, "crates/hdds/scm", "crates/commands/", "docs/recover/"),
@@ -80,7 +81,7 @@ OTHER_STEPS = [
     Step("seeds/archive", f"ARCHIVE_SEEDS=$seed..$((seed + 300)) {CARGO_TEST} -p om-archive --lib seeded", covers=NAMESPACE),
     Step("seeds/manifests", f"MANIFEST_SEEDS=2500 {CARGO_TEST} -p s3-identities --lib no_moment", 1, covers=("crates/s3/",)),
     Step("seeds/om-model", f"OM_MODEL_SEED=$seed OM_MODEL_SECONDS=120 {CARGO_TEST} -p om-core --lib the_namespace_is_what", covers=NAMESPACE),
-    Step("seeds/cross-api", f"MODEL_SEED=$seed MODEL_SECONDS=300 {CARGO_TEST} -p ozone --test model", covers=(*NAMESPACE, "crates/s3/")),
+    Step("seeds/cross-api", f"MODEL_SEED=$seed MODEL_SECONDS=300 {CARGO_TEST} -p ozone --test model", covers=S3),
     Step("fuzz", 'CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz" fuzz/run all 10 -seed="$seed"', covers=("crates/", "fuzz/")),
     Step("planted-bugs/raft", f"{CARGO_TEST} -p ratis-core --lib planted_bugs_are_found -- --ignored", covers=RAFT),
     Step("planted-bugs/hdds", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", covers=BLOCK_LAYER),
@@ -89,7 +90,7 @@ OTHER_STEPS = [
         pytest("interop/test_transcripts.py", "interop/test_restarts.py")
         + " --separate -k 'java-volume or java-bucket or java-key or cluster[java]'",
         cores=1,
-        covers=("crates/ozone/", "crates/support/ozone-daemon"),
+        covers=("crates/ozone/", "crates/daemon/ozone-daemon"),
     ),
 ]
 

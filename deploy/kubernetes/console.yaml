@@ -28,7 +28,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: console
-          image: ozonide:0.1.0
+          image: ozonide:0.6.0
           args: [ozone, recon]
           envFrom:
             - configMapRef: {name: ozone}

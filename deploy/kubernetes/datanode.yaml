@@ -50,7 +50,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
       containers:
         - name: datanode
-          image: ozonide:0.1.0
+          image: ozonide:0.6.0
           args: [ozone, datanode]
           envFrom:
             - configMapRef: {name: ozone}

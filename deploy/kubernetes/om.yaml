@@ -50,7 +50,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
       containers:
         - name: om
-          image: ozonide:0.1.0
+          image: ozonide:0.6.0
           args: [ozone, om]
           envFrom:
             - configMapRef: {name: ozone}

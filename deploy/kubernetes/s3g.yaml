@@ -44,7 +44,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: s3g}
       containers:
         - name: s3g
-          image: ozonide:0.1.0
+          image: ozonide:0.6.0
           args: [ozone, s3g]
           envFrom:
             - configMapRef: {name: ozone}

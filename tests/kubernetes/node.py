@@ -17,7 +17,7 @@ from tests.harness.prerequisites import Unavailable, conda_environment, debian_p
 from tests.kubernetes import images
 
 HERE = Path(__file__).parent
-TAG = "0.1.0"
+TAG = "0.6.0"
 # The node's root is this unprivileged user. As the real root, kubelet would change the kernel's settings for the whole machine.
 ROOT_ID = 200_000
 HOLDER = """

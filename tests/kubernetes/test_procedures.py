@@ -9,6 +9,7 @@ import pytest
 
 from tests.kubernetes.namespace import Namespace
 from tests.kubernetes.objects import BUCKET
+from tests.kubernetes.node import TAG
 from tests.kubernetes.release import Release, values_of
 
 METADATA_PODS = "ozone-{scm,om}-{0,1,2}"
@@ -63,14 +64,14 @@ def test_a_changed_setting_restarts_every_pod_unnoticed(namespace: Namespace, no
 def test_an_upgrade_is_finalized(namespace: Namespace) -> None:
     """Both tags have the same binary, so a lowered feature level stands for the older release."""
     release = Release(namespace)
-    namespace.node.inside("ctr", "-n", "k8s.io", "images", "tag", "--force", *(f"docker.io/library/ozonide:0.{it}.0" for it in (1, 2)))
+    namespace.node.inside("ctr", "-n", "k8s.io", "images", "tag", "--force", *(f"docker.io/library/ozonide:{tag}" for tag in (TAG, "next")))
     release.admin("guard disable single-account")
     release.admin("om lower-feature-level 5")
-    release.edit({"image": {"tag": "0.2.0"}})
+    release.edit({"image": {"tag": "next"}})
     with release.objects.under_load():
-        namespace.follow("Upgrade")
+        namespace.follow("Upgrade", replacing={"0.1.0": TAG})
     templates = [it["spec"]["template"] for it in namespace.get("statefulset,deployment")["items"]]
-    assert {it["spec"]["containers"][0]["image"] for it in templates} == {"ozonide:0.2.0"}
+    assert {it["spec"]["containers"][0]["image"] for it in templates} == {"ozonide:next"}
     assert "FINALIZATION_REQUIRED" in release.admin("om finalizationstatus")
     namespace.follow("Upgrade", 1)
     release.check()

@@ -28,7 +28,7 @@ x-settings: &settings
   ENSURE_OM_INITIALIZED: /data/metadata/om/current/VERSION
 
 x-daemon: &daemon
-  image: ${OZONIDE_IMAGE:-ozonide:0.1.0}
+  image: ${OZONIDE_IMAGE:-ozonide:0.6.0}
   pull_policy: ${OZONIDE_PULL_POLICY:-never}
   environment: *settings
   restart: unless-stopped

@@ -4,7 +4,7 @@ name: ozonide
 
 services:
   ozone:
-    image: ${OZONIDE_IMAGE:-ozonide:0.1.0}
+    image: ${OZONIDE_IMAGE:-ozonide:0.6.0}
     pull_policy: ${OZONIDE_PULL_POLICY:-never}
     hostname: ozone
     command: [ozone, local, run, --data-dir, /data/local, --datanodes, "1"]

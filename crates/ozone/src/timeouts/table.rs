@@ -55,7 +55,7 @@ const OM_PAUSE: Timeout = Timeout::constant("om/om/src/service/expired_leases.rs
 const CLIENT_ALLOCATION: Timeout =
     Timeout::constant("ozone-client/src/om/mod.rs#ALLOCATION_TIMEOUT", "90s");
 const S3_ALLOCATION: Timeout =
-    Timeout::constant("s3/s3-gateway/src/http/errors.rs#PIPELINE_TIMEOUT", "20s");
+    Timeout::constant("gateways/s3-gateway/src/http/errors.rs#PIPELINE_TIMEOUT", "20s");
 const RESERVATION: Timeout =
     Timeout::constant("om/om/src/small_keys.rs#RESERVATION_LIFETIME", "2m");
 const RESERVATION_USE: Timeout = Timeout::constant("ozone-client/src/key/small.rs#FRESH", "1m");

@@ -7,6 +7,30 @@ use std::process::Command;
 
 use serde_json::Value;
 
+/// The entries of `crates/`, from the top layer down. A crate may use those of its own entry and of later ones.
+const LAYERS: [&str; 20] = [
+    "testing",
+    "ozone",
+    "console",
+    "commands",
+    "gateways",
+    "om",
+    "s3",
+    "ozone-client",
+    "om-proto",
+    "om-inode",
+    "hdds",
+    "hdds-client",
+    "blocks",
+    "daemon",
+    "hdds-proto",
+    "hdds-types",
+    "raft",
+    "hadoop",
+    "ozone-config",
+    "support",
+];
+
 /// What each crate may use of our own crates.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("proto-build", &[]),
@@ -692,6 +716,25 @@ fn crates_depend_only_on_what_the_architecture_allows() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn no_crate_depends_on_a_higher_layer() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut layers = BTreeMap::new();
+    for directory in tidy::crates(&root) {
+        let entry = directory.strip_prefix(&root).unwrap().iter().next().unwrap();
+        let layer = LAYERS.iter().position(|layer| entry == *layer);
+        let name = directory.file_name().unwrap().to_str().unwrap().to_owned();
+        layers.insert(name, layer.unwrap_or_else(|| panic!("{entry:?} is not a layer")));
+    }
+    let dependencies = dependencies_of_ours(&metadata());
+    let mut upward = Vec::new();
+    for (name, layer) in &layers {
+        let is_higher = |used: &&String| layers.get(*used).is_some_and(|other| other < layer);
+        upward.extend(dependencies[name].iter().filter(is_higher).map(|used| (name, used)));
+    }
+    assert!(upward.is_empty(), "{upward:#?}");
 }
 
 /// Everything that a crate is linked with when it is built alone.
