@@ -43,6 +43,7 @@ CHECKS = [
     Step("go", needs("command -v gofmt", "gofmt") + "gofmt -d $(git ls-files '*.go') | { ! grep ''; }"),
     Step("javascript", pytest("console/test_lint.py")),
     Step("workflows", needs("command -v actionlint", "actionlint") + "actionlint"),
+    Step("manual", needs("command -v mdbook", "mdbook") + 'mdbook build --dest-dir "$CARGO_TARGET_DIR/book"'),
     Step("harness", f"python3 -B -m unittest discover --quiet --buffer --start-directory .ci\n{pytest('harness', 'bench')} -n 2"),
     Step("licenses", needs("command -v cargo-deny", "cargo-deny") + "cargo-deny --locked check licenses sources"),
     Step("advisories", needs("timeout 60 cargo-deny fetch db 2>/dev/null", "the advisory database") + "cargo-deny --locked check advisories"),

@@ -28,12 +28,27 @@ fn files(directory: &Path, extension: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Targets of links, without what is outside and without anchors.
-fn links(text: &str) -> impl Iterator<Item = &str> {
+/// A page without its blocks of code, which would put inside and outside of backticks the wrong way round.
+fn prose(page: &Path) -> String {
+    fs::read_to_string(page).expect("UTF-8").split("```").step_by(2).collect()
+}
+
+/// The links within the repository, each as a file and an anchor. Either may be empty.
+fn links(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split("](")
         .skip(1)
-        .filter_map(|rest| rest.split([')', '#']).next())
-        .filter(|target| !target.is_empty() && !target.contains("://"))
+        .filter_map(|rest| rest.split(')').next())
+        .filter(|target| !target.contains("://"))
+        .map(|target| target.split_once('#').unwrap_or((target, "")))
+}
+
+/// Whether a heading of the page has this anchor, by the rule of GitHub and mdbook.
+fn has_anchor(page: &Path, anchor: &str) -> bool {
+    let is_kept = |sign: &char| sign.is_alphanumeric() || " -_".contains(*sign);
+    prose(page).lines().filter(|line| line.starts_with('#')).any(|line| {
+        let heading = line.trim_start_matches(['#', ' ']).to_lowercase();
+        heading.chars().filter(is_kept).collect::<String>().replace(' ', "-") == anchor
+    })
 }
 
 /// Paths between backticks, of a file or at the beginning of a command.
@@ -54,16 +69,42 @@ fn every_file_that_a_page_names_is_there() {
     assert!(pages.len() > 10, "only {} pages found", pages.len());
     let mut missing = Vec::new();
     for page in pages {
-        let text = fs::read_to_string(&page).expect("UTF-8");
-        // Blocks of code would put inside and outside of backticks the wrong way round.
-        let prose: String = text.split("```").step_by(2).collect();
-        let linked = links(&prose).map(|link| page.parent().expect("a folder").join(link));
+        let prose = prose(&page);
+        let linked = links(&prose).map(|(link, _)| page.parent().expect("a folder").join(link));
         let named = paths(&prose).map(|path| root.join(path));
         missing.extend(
             linked.chain(named).filter(|path| !path.exists()).map(|path| (page.clone(), path)),
         );
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn every_heading_that_a_page_links_to_is_there() {
+    let mut pages = Vec::new();
+    files(&root(), "md", &mut pages);
+    let mut missing = Vec::new();
+    for page in pages {
+        for (file, anchor) in links(&prose(&page)).filter(|(_, anchor)| !anchor.is_empty()) {
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            if !has_anchor(&target, anchor) {
+                missing.push(format!("{}: {file}#{anchor}", page.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// mdbook leaves out a page that its table of contents lacks.
+#[test]
+fn the_site_has_every_page() {
+    let docs = root().join("docs");
+    let contents = docs.join("SUMMARY.md");
+    let listed: Vec<_> = links(&prose(&contents)).map(|(file, _)| docs.join(file)).collect();
+    let mut pages = Vec::new();
+    files(&docs, "md", &mut pages);
+    pages.retain(|page| *page != contents && !listed.contains(page));
+    assert!(pages.is_empty(), "docs/SUMMARY.md lacks {pages:#?}");
 }
 
 #[test]
