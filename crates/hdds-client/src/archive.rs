@@ -12,9 +12,9 @@ use hdds_types::archive::{LABEL_KEY, SERVICE_KEY, URGENT};
 use crate::scm::{ScmClient, ScmError};
 use crate::{BlockError, BlockLength, Datanodes, Node, inventory};
 
-/// Blocks in one ListBlock response. Each comes with its chunk list.
+/// The number of blocks in one ListBlock response. Each block comes with its chunk list.
 const PAGE_BLOCKS: u32 = 100;
-/// Datanodes that are asked for one container at once.
+/// The maximum number of datanodes that list one container concurrently.
 const DATANODES_AT_ONCE: usize = 32;
 
 /// What marks a block as part of an archive.
@@ -30,7 +30,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// See the fields.
+    /// Creates a mark from its fields.
     pub fn new(service: String, label: String, is_urgent: bool) -> Self {
         Self { service, label, is_urgent }
     }
@@ -56,30 +56,30 @@ fn value<'a>(block: &'a BlockData, key: &str) -> Option<&'a str> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Registered {
-    /// Its addresses.
+    /// The datanode's identity and addresses.
     pub node: Node,
-    /// Whether it sends heartbeats.
+    /// Whether the datanode sends heartbeats.
     pub is_alive: bool,
-    /// Whether it is decommissioned.
+    /// Whether the datanode is decommissioned.
     pub is_decommissioned: bool,
 }
 
-/// Where archives may be.
+/// The containers and datanodes that may hold archives, according to SCM.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Locations {
     /// The containers of archives, and those whose owner SCM does not know.
     pub containers: Vec<Container>,
-    /// When an administrator last freed what the windows kept, in milliseconds since 1970.
+    /// When an administrator last freed the blocks that the recovery windows kept, in milliseconds since 1970.
     pub window_dropped_ms: u64,
-    /// The past times whose keys have all their blocks; `None` from an earlier release.
+    /// The past times for which SCM still has the blocks of all keys; `None` if SCM is of an earlier release.
     pub kept: Option<hdds_proto::recovery::Kept>,
-    /// By UUID.
+    /// The registered datanodes, by UUID.
     pub datanodes: BTreeMap<String, Registered>,
 }
 
 impl Locations {
-    /// Asks SCM; `None` if it is Java Ozone or an earlier release.
+    /// Fetches all locations from SCM. Returns `None` if SCM is Java Ozone or an earlier release.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -115,9 +115,9 @@ pub struct MarkedBlock {
     pub service: String,
     /// See [`Mark::label`].
     pub label: String,
-    /// What is committed.
+    /// The committed length of the block.
     pub length: BlockLength,
-    /// The datanodes that have all of that.
+    /// The datanodes whose replicas have that length.
     pub nodes: Vec<Node>,
 }
 
@@ -125,11 +125,11 @@ pub struct MarkedBlock {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Contents {
-    /// By local id.
+    /// The blocks, by local id.
     pub blocks: BTreeMap<u64, MarkedBlock>,
-    /// The datanodes that responded.
+    /// The number of datanodes that responded.
     pub responses: usize,
-    /// The UUIDs of the others.
+    /// The UUID and the error of each datanode that failed.
     pub failed: Vec<(String, BlockError)>,
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 pub const DELAY: Duration = Duration::from_millis(150);
 /// Waits are counted in ticks, so that a pause of this process counts as one.
 const TICK: Duration = Duration::from_millis(50);
-/// The interval between two rounds of all calls together.
+/// The minimum interval between two rounds, shared by all calls to the service. A round sends one call to every member.
 const SHARED_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which each call makes a round regardless of the others.
 const OWN_INTERVAL: Duration = Duration::from_secs(2);
@@ -27,7 +27,7 @@ const ELECTION_MAX: Duration = Duration::from_secs(8);
 
 type Response = Result<Bytes, CallError>;
 
-/// What the calls to one service share.
+/// The state of the search, which all calls to one service share.
 #[derive(Default)]
 pub struct LeaderSearch {
     last_round: Mutex<Option<Instant>>,
@@ -36,8 +36,8 @@ pub struct LeaderSearch {
 }
 
 impl LeaderSearch {
-    /// Calls member `first` of `count`, and after `delay` the others too. Returns the first success or error that `is_final`, or
-    /// else the error of `first`, with the index of the member.
+    /// Calls member `first` of `count`, and after `delay` the other members too. Returns the index of a member and its response: the first
+    /// success or error that `is_final`, or else the error of `first`.
     pub async fn call<F: Future<Output = Response>>(
         &self,
         (first, count): (usize, usize),
@@ -95,7 +95,7 @@ impl LeaderSearch {
                 }
                 Ok(None) | Err(_) => {}
             }
-            // The leader may be executing the call, which a retry would repeat.
+            // Although `first` has failed, wait for the other members: the leader may be executing the call, and a retry would repeat it.
             let is_over = |since: Instant| running.is_empty() || since.elapsed() >= ELECTION_MAX;
             if let Some((error, _)) = failure.take_if(|(_, since)| is_over(*since)) {
                 return (first, Err(error));

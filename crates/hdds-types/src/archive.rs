@@ -1,8 +1,8 @@
 //! How the block layer recognizes the containers and blocks in which an OM service archives its namespace.
 
-/// Follows the id of the service in the owner of its archive's containers. Alone, it is the user in their block tokens.
+/// The suffix that turns a service id into the owner of its archive's containers. By itself, it is the user in the archive's block tokens.
 pub const OWNER_SUFFIX: &str = "#archive";
-/// The key of the service's id in the metadata of a block. Each chunk has it too, without the id.
+/// The metadata key under which a block stores the service id. Each chunk has this key too, but not the id.
 pub const SERVICE_KEY: &str = "archive";
 /// The key of the block's label in its metadata. Only the OM interprets it.
 pub const LABEL_KEY: &str = "label";
@@ -14,7 +14,7 @@ pub fn owner(service: &str) -> String {
     format!("{service}{OWNER_SUFFIX}")
 }
 
-/// The service whose archive is this owner of containers.
+/// Returns the service id if `owner` is the owner of an archive's containers.
 pub fn service_of(owner: &str) -> Option<&str> {
     owner.strip_suffix(OWNER_SUFFIX)
 }

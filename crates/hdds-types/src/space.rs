@@ -1,11 +1,11 @@
 //! The thresholds of free space that SCM applies, and at which a datanode therefore reports at once.
 
-/// What a Raft log needs at most: its size limit, a segment beyond it, and room for a lagging member.
+/// The most space that a Raft log needs: its size limit, a segment beyond it, and room for a lagging member.
 const LOG_FREE_BYTES_MIN: u64 = 128 << 20;
 /// The default of `ozone.scm.datanode.ratis.volume.free-space.min`.
 pub const LOG_FREE_BYTES: u64 = 1 << 30;
 
-/// The steps of free space up to which a datanode reports each change.
+/// A datanode reports each change of a volume's free space at once while at most this many steps of [`step_bytes`] are left.
 pub const STEPS_MAX: u64 = 16;
 
 /// The precision with which SCM knows the free space of a volume that is filling up, in bytes.

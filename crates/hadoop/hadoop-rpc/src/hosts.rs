@@ -18,12 +18,12 @@ const UNKNOWN_NAME_WAIT: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts {
     all: bool,
-    /// Network and length of its prefix in bits.
+    /// Each network's address, and the length of its prefix in bits.
     networks: Vec<(IpAddr, u8)>,
     names: Names,
 }
 
-/// Clones share the addresses.
+/// The host names of a list. Clones share the resolved addresses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names(Arc<[Name]>);
 
@@ -72,7 +72,7 @@ impl Hosts {
         (!self.names.0.is_empty() && !self.has_network_of(remote)).then(|| self.names.clone())
     }
 
-    /// A name counts with the addresses of its last successful lookup.
+    /// Whether `remote` is on the list. A name stands for the addresses of its last successful lookup.
     pub(crate) fn has(&self, remote: IpAddr) -> bool {
         self.has_network_of(remote) || self.names.0.iter().any(|name| name.has(remote))
     }
@@ -84,7 +84,7 @@ impl Hosts {
 }
 
 impl Names {
-    /// Updates their addresses, until one name is seen to have `remote`.
+    /// Resolves the names concurrently, and returns as soon as one of them has the address `remote`.
     pub(crate) async fn look_up(&self, remote: IpAddr) {
         let mut lookups = FuturesUnordered::new();
         for name in &*self.0 {
@@ -96,7 +96,7 @@ impl Names {
         while lookups.next().await == Some(false) {}
     }
 
-    /// DNS may be gone by the time that a listed host first calls.
+    /// Resolves the names in the background, since DNS may be down by the time that a listed host first calls.
     fn prefetch(&self) {
         let Ok(runtime) = Handle::try_current() else { return };
         for index in 0..self.0.len() {
@@ -127,7 +127,7 @@ impl Name {
     }
 }
 
-/// Whether the first `bits` bits agree.
+/// Whether the first `bits` bits of `address` and `network` are equal.
 fn within(address: IpAddr, network: IpAddr, bits: u8) -> bool {
     let shared = |a: u128, b: u128, width: u32| {
         let different = width.saturating_sub(u32::from(bits));

@@ -1,6 +1,6 @@
 //! Sends a read to one replica after another until it succeeds. A late replica is not abandoned: the first success counts.
 //!
-//! This is on the path of every read. One that succeeds in time allocates nothing here.
+//! This code is on the path of every read. A read that succeeds in time allocates nothing here.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) struct Failover<'a> {
 /// A successful read.
 pub(super) struct Served<T> {
     pub value: T,
-    /// The index of the replica.
+    /// The index of the replica that served the read.
     pub by: usize,
     /// That replica's own latency.
     pub latency: Duration,
@@ -48,7 +48,7 @@ enum Attempt {
 }
 
 impl Failover<'_> {
-    /// Calls `ask` with indexes of replicas.
+    /// Runs the read. `ask` sends it to the replica with the given index.
     pub async fn run<T, F>(&self, ask: impl Fn(usize) -> F) -> Result<Served<T>, BlockError>
     where
         F: Future<Output = Result<T, BlockError>>,
@@ -143,14 +143,16 @@ impl Failover<'_> {
         })
     }
 
-    /// After a rejection the location may be outdated, and a new one is more promising than a lost datanode.
+    /// Whether to give up: every replica was tried, and none is worth waiting for. After a rejection the block's location may be outdated,
+    /// so fetching a new location is more promising than waiting for a lost datanode.
     fn is_hopeless(&self, attempts: &[Attempt], last: Option<&BlockError>) -> bool {
         let is_rejected = matches!(last, Some(BlockError::Refused { .. }));
         let is_lost = |(node, time)| is_rejected && self.datanodes.is_lost(node, time);
         !attempts.contains(&Attempt::Untried) && self.awaited(attempts).all(is_lost)
     }
 
-    /// Records a replica's failure. A rejected block token is one too, since each datanode judges it by its own clock and keys.
+    /// Records a replica's failure. A rejected block token also fails only that replica, since each
+    /// datanode verifies tokens with its own clock and keys.
     fn failed(&self, error: BlockError, last: &mut Option<BlockError>) -> Attempt {
         let block = self.block;
         if matches!(error, BlockError::Corrupt { .. }) {

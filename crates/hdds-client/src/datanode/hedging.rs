@@ -1,4 +1,4 @@
-//! When a read is also sent to a second replica.
+//! Decides when a read is hedged, that is, also sent to a second replica.
 //!
 //! | the datanode | the read is hedged |
 //! |---|---|
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::{Datanodes, Node};
 
-/// A shortest delay, and a multiple of the average latency.
+/// A delay before hedging: its minimum, and its multiple of the average latency. The longer of the two applies.
 type Delay = (Duration, u32);
 
 const SLOW: Delay = (Duration::from_millis(350), 4);
@@ -25,12 +25,12 @@ const KNOWN_SLOW: Delay = (Duration::from_millis(400), 10);
 const STUCK: Delay = (Duration::from_secs(2), 20);
 /// The delay that replaces [`STUCK`] until a read has succeeded.
 const FIRST_STUCK: Duration = Duration::from_secs(5);
-/// The reads that pay for one hedge.
+/// The number of successful reads that earn the budget for one hedge.
 const READS_PER_HEDGE: u64 = 100;
-/// The budget, in reads, of a new client and at most.
+/// The budget of a new client and the maximum budget, in reads.
 const BUDGET_INITIAL: u64 = 2 * READS_PER_HEDGE;
 const BUDGET_MAX: u64 = 10 * READS_PER_HEDGE;
-/// A client that reads seldom would otherwise stay without a budget long after the fault that has used it up.
+/// After this long without a hedge, one hedge is free. Otherwise a client that seldom reads would lack a budget long after the fault that used it up.
 const FREE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of reads over which the latency is averaged.
 const AVERAGED_READS: u64 = 32;
@@ -39,7 +39,7 @@ const AVERAGED_READS: u64 = 32;
 pub(crate) struct Hedging {
     budget: AtomicU64,
     last_spent: Mutex<Instant>,
-    /// 0 until a read has succeeded.
+    /// The moving average of the latency; 0 until a read has succeeded.
     latency_us: AtomicU64,
 }
 

@@ -1,4 +1,4 @@
-//! Frees the space of deleted blocks in the packs of a closed container, with as little free space as there is.
+//! Frees the space of deleted blocks in the packs of a closed container. It works in steps, so that it needs very little free space.
 //!
 //! ```text
 //!  0.pack  │ a · b · · c │ · d · e │      1. the live records of the tail are appended to the newest pack, and synced
@@ -22,15 +22,15 @@ use crate::packing::{Moving, read_location};
 use crate::rows::Rows;
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, destroy, tables};
 
-/// A step takes the free space divided by this. The rest is for the database and for open containers.
+/// A step copies at most the free space divided by this. The rest is left for the database and for open containers.
 const STEP_DIVISOR: u64 = 4;
 /// Packs of this age are compacted for a single dead record. That limits both how long deleted data stay and how often live data
 /// are copied for them, also across restarts. A wrong clock costs only a compaction.
 const PACK_AGE_MAX_MS: u64 = 7 * 24 * 3_600_000;
-/// The pause after such a compaction has failed, in which the other containers get their turn.
+/// The pause after a compaction for age has failed, in which the other containers get their turn.
 const RETRY_PAUSE_MS: u64 = 3_600_000;
 
-/// Whether `dead` bytes are worth copying `live` ones.
+/// Whether freeing `dead` bytes is worth copying `live` bytes.
 fn is_worthwhile(dead: u64, live: u64, is_short_of_space: bool) -> bool {
     let (dead_bytes_min, live_per_dead_max) =
         if is_short_of_space { (64 << 10, 32) } else { (1 << 20, 4) };
@@ -62,7 +62,7 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Compacts the container that is furthest past its deadline. It takes only one, so that deletions do not wait for long.
+    /// Compacts the container that is furthest past its deadline. Each call compacts only one, so that deletions do not wait for long.
     pub(crate) fn repack_overdue(&self, is_allowed: &dyn Fn(&Container) -> bool) {
         let deadline_ms = |it: &Container| it.repack_deadline_ms.load(Ordering::Acquire);
         let (now_ms, mut overdue) = (self.host().wall_millis(), self.containers());
@@ -156,7 +156,7 @@ fn written_ms(container: &Container, number: u32) -> u64 {
     written.map_or(u64::MAX, |it| it.as_millis() as u64).min(host.wall_millis())
 }
 
-/// The pack below `target` with the greatest share of dead bytes, if any has some.
+/// The pack below `target` with the greatest share of dead bytes; `None` if no such pack has dead bytes.
 fn emptiest(packs: &BTreeMap<u32, PackUsage>, target: u32) -> Option<(u32, &PackUsage)> {
     let candidates = packs.range(..target).filter(|(_, it)| it.dead() > 0);
     let best = candidates.min_by_key(|(_, it)| it.live.saturating_mul(100) / it.len);

@@ -17,7 +17,7 @@ pub(crate) enum DeletionStep {
 
 #[derive(Default)]
 pub(crate) struct DeletionFailures {
-    /// The error of the last attempt, where that has failed.
+    /// The error of each step whose last attempt has failed.
     errors: Mutex<BTreeMap<(ContainerId, DeletionStep), String>>,
     count: Counter,
 }
@@ -32,14 +32,14 @@ impl DeletionFailures {
         }
     }
 
-    /// The container has left the volume.
+    /// Forgets the errors of a container that has left the volume.
     pub fn forget(&self, id: ContainerId) {
         self.errors.lock().retain(|(of, _), _| *of != id);
     }
 }
 
 impl Volume {
-    /// Why the deletion of blocks fails in one of its containers, if it does.
+    /// The error of a container on this volume in which the deletion of blocks fails, if there is one.
     pub fn deletion_error(&self) -> Option<String> {
         let errors = self.deletion_failures.errors.lock();
         errors.first_key_value().map(|((id, _), error)| format!("container {id}: {error}"))

@@ -1,19 +1,19 @@
-//! How old a file is at least, also if a clock that was ahead has dated it.
+//! Computes a lower bound for the age of a file, even if a clock that was ahead has dated the file in the future.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Beyond so many dates in the future, further ones count as new.
+/// The maximum number of future dates that are remembered. A file with a further future date has the age zero.
 const DATES_MAX: usize = 100_000;
 
-/// When each date in the future was first seen on a file, by its seconds since 1970.
+/// For each future date, in seconds since 1970, when it was first seen on a file.
 #[derive(Default)]
 pub(crate) struct FileAges(Mutex<BTreeMap<u64, Instant>>);
 
 impl FileAges {
-    /// The age of a file that was changed at `date`. `time` is the time of day at `now`.
+    /// The age of a file that was changed at `date`, in seconds since 1970. `time` is the wall-clock time at the instant `now`.
     pub(crate) fn of(&self, date: u64, time: Duration, now: Instant) -> Duration {
         if let Some(age) = time.checked_sub(Duration::from_secs(date)) {
             return age;

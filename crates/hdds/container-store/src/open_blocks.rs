@@ -11,12 +11,12 @@ use rustc_hash::FxHashMap;
 
 use crate::block_file::BlockFile;
 
-/// Block files kept open for writing per disk; the one not used for longest is closed.
+/// The maximum number of block files that a disk keeps open for writing. At the limit, the least recently used file is closed.
 const OPEN_BLOCKS_MAX: usize = 256;
-/// Many writers never mark the end of a block.
+/// A file that is idle for this long is closed when another is opened, since many writers never mark the end of a block.
 const IDLE_MAX: Duration = Duration::from_mins(1);
 
-/// Block files open for writing, by last use.
+/// The block files that are open for writing, each with the time of its last use.
 #[derive(Default)]
 pub(crate) struct OpenBlocks {
     files: Mutex<FxHashMap<(ContainerId, i64), (Instant, Arc<BlockFile>)>>,

@@ -8,7 +8,7 @@ use crate::pack::{self, PackLocation};
 use crate::rows::Rows;
 use crate::{Container, StoreError};
 
-/// Live records are counted per slice of a pack. It is the smallest step of a compaction.
+/// Live records are counted per slice of this size. One slice is the smallest step of a compaction.
 const SLICE_BYTES: u64 = 32 << 10;
 
 /// The live records of one pack.
@@ -20,7 +20,7 @@ pub(crate) struct PackUsage {
     pub live: u64,
     /// The offset just past the last live record.
     pub live_end: u64,
-    /// The bytes of the live records that begin in each slice, by its offset.
+    /// For the offset of each slice, the bytes of the live records that begin in the slice.
     slices: BTreeMap<u64, u64>,
 }
 
@@ -52,7 +52,7 @@ impl PackUsage {
         self.len.saturating_sub(self.live)
     }
 
-    /// The offset of the longest tail with at most `bytes` of live records, but at least one slice of them.
+    /// The offset of the longest tail of the pack that holds at most `bytes` of live records. The tail includes at least one slice with live records.
     pub fn tail_with(&self, bytes: u64) -> u64 {
         let mut sum = 0_u64;
         let fitting = self.slices.iter().rev().take_while(|(_, live)| {

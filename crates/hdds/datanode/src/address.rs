@@ -14,13 +14,13 @@ use crate::node::{Node, Services};
 
 /// Interval of the check that the machine still has its registered IP address, and that its pipelines list that one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Longer than an election. A member that has no leader for so long may be listed at its new address only in its own log, as after it
-/// has announced that to itself while it was being deposed.
+/// A member that has had no leader for this long, which is longer than an election, announces its address again. Its own log may be the only
+/// one with the new address, for example if it recorded the change while it was being deposed as leader.
 const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 /// Starts to watch the address.
 pub(crate) fn watch(node: &Arc<Node>, services: &Arc<Services>) {
-    // Behind NAT, the address never is local.
+    // Only the loss of a local address counts as a change, since behind NAT the registered address is never local.
     let was_local = AtomicBool::new(false);
     every(node, services, CHECK_INTERVAL, move |node, services| {
         let (own, registered) = {
@@ -40,8 +40,8 @@ pub(crate) fn watch(node: &Arc<Node>, services: &Arc<Services>) {
     });
 }
 
-/// Has the leaders of this datanode's pipelines list it at `ip`. SCM closes these pipelines, but their containers close with all
-/// replicas only if this member catches up, and the next change of an address would leave them without a majority.
+/// Asks the leaders of this datanode's pipelines to list it at `ip`. SCM closes these pipelines anyway, but their containers close with all
+/// replicas only if this member catches up. Also, the next change of an address would leave the pipelines without a majority.
 async fn rejoin(raft: &MultiRaft, own: &str, ip: IpAddr) {
     let groups = raft.groups().into_iter().filter_map(|id| raft.info(id));
     let requests = groups.filter_map(|info| {
@@ -58,7 +58,7 @@ async fn rejoin(raft: &MultiRaft, own: &str, ip: IpAddr) {
     join_all(requests).await;
 }
 
-/// This datanode as a pipeline lists it, unless that is by name.
+/// This datanode's entry among a pipeline's peers, and its IP address there; `None` if the entry has a host name.
 fn listed<'a>(info: &'a GroupInfo, own: &str) -> Option<(&'a RaftPeerProto, IpAddr)> {
     let peer = info.peers.iter().find(|peer| peer.id == own.as_bytes())?;
     Some((peer, peer.address.parse::<SocketAddr>().ok()?.ip()))
@@ -69,7 +69,7 @@ pub(crate) fn has_moved(info: &GroupInfo, own: &str, ip: IpAddr) -> bool {
     listed(info, own).is_some_and(|(_, listed)| listed != ip)
 }
 
-/// This datanode as a member at `ip`.
+/// This datanode's entry among a pipeline's peers, with all addresses changed to `ip`.
 fn peer_at(info: &GroupInfo, own: &str, ip: IpAddr) -> Option<RaftPeerProto> {
     let mut moved = listed(info, own)?.0.clone();
     let RaftPeerProto { address, data_stream_address, client_address, admin_address, .. } =

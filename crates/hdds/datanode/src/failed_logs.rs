@@ -24,7 +24,7 @@ impl FailedLogs {
         self.directories.lock().iter().any(|it| it == directory)
     }
 
-    /// Has all directories tested, until they all work.
+    /// Starts a write test of all directories, which is repeated until they all pass.
     pub fn suspect(&self) {
         self.suspected.notify_one();
     }

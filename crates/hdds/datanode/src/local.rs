@@ -17,7 +17,7 @@ use crate::node::Node;
 pub struct Local(Mutex<Weak<Node>>);
 
 impl Local {
-    /// Makes it reach `datanode`, also in place of one that has stopped. Returns its UUID.
+    /// Connects the transport to `datanode`, which may replace one that has stopped. Returns the datanode's UUID.
     pub fn connect(&self, datanode: &Datanode) -> String {
         *self.0.lock() = Arc::downgrade(&datanode.node);
         datanode.node.identity.lock().id.to_string()

@@ -1,4 +1,4 @@
-//! Whether this datanode is ready.
+//! Decides whether this datanode is ready, for the readiness probe of an orchestrator.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,8 +8,8 @@ use multiraft::{GroupInfo, MultiRaft};
 use crate::address::has_moved;
 use crate::node::Node;
 
-/// How long a pipeline without a leader keeps a datanode from being ready after its first registration. It exceeds the time for which DNS caches keep a
-/// former address. After it, the other members are probably down.
+/// After its first registration, a datanode waits this long for pipelines that have no leader. That exceeds the time for which DNS caches
+/// keep a former address. If there is still no leader, the other members are probably down.
 const LEADER_WAIT: Duration = Duration::from_secs(90);
 /// A member that trails its leader by more entries would stall the writers if another member stopped.
 const LAG_ENTRIES_MAX: u64 = 256;
@@ -21,7 +21,7 @@ pub struct Rejoining {
 }
 
 impl Rejoining {
-    /// As [`of`], which it adds to.
+    /// Checks readiness as [`of`] does, and also that the datanode has once rejoined all its pipelines.
     pub fn readiness(&self, node: &Node) -> Result<String, String> {
         let state = of(node)?;
         if let Some(services) = node.services().filter(|_| !self.is_over.load(Ordering::Relaxed)) {
@@ -35,7 +35,8 @@ impl Rejoining {
         let identity = node.identity.lock().clone();
         let (own, ip) = (&identity.id.to_string(), identity.ip_address.parse().ok());
         let needs_leaders = node.heartbeats.since_first_success().is_none_or(|it| it < LEADER_WAIT);
-        // SCM closes a pipeline whose member has lost its log, stopped or moved, and a leader of Java never lets the latter rejoin.
+        // Do not wait for a pipeline in which this member has lost its log, stopped or moved. SCM closes such a pipeline, and a Java leader
+        // never lets a moved member rejoin.
         let may_rejoin = |info: &GroupInfo| {
             info.stopped.is_none()
                 && !info.is_abandoned()

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use crate::node::{Node, Services};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while nothing is written. These samples share their wake-ups with the heartbeats.
+/// The interval between samples while nothing is written. These samples share their wake-ups with the Raft heartbeats.
 const IDLE_SAMPLE_INTERVAL: Duration = crate::settings::PIPELINE_HEARTBEAT;
 /// A stall is reported to `status` and SCM once it has lasted this long.
 pub(crate) const LASTING: Duration = Duration::from_secs(5);
 
-/// What has stalled, and since when.
+/// Since when each stalled pipeline has been stalled, and since when all data volumes have.
 #[derive(Default)]
 pub(crate) struct Stalls {
     pipelines: Mutex<BTreeMap<GroupId, Instant>>,
@@ -28,13 +28,13 @@ impl Stalls {
         self.all_volumes.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// The pipelines whose stalls have lasted longer than a pause.
+    /// The pipelines that have been stalled for at least [`LASTING`].
     pub fn lasting(&self) -> Vec<GroupId> {
         let stalls = self.pipelines.lock();
         stalls.iter().filter(|(_, since)| since.elapsed() >= LASTING).map(|(id, _)| *id).collect()
     }
 
-    /// Returns those that were stalled before.
+    /// Replaces the set of stalled pipelines, and returns the previous set.
     fn replace(&self, stalled: &BTreeSet<GroupId>, now: Instant) -> BTreeSet<GroupId> {
         let mut stalls = self.pipelines.lock();
         let before = std::mem::take(&mut *stalls);
@@ -43,7 +43,7 @@ impl Stalls {
     }
 }
 
-/// Reports stalled disks to their Raft groups until the datanode stops. Touches no disk.
+/// Reports stalled disks to their Raft groups until the datanode stops. This task does no disk I/O itself.
 pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
     let (store, raft) = (&services.store, &services.raft);
     let mut volumes: Vec<_> =

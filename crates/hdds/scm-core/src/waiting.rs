@@ -18,9 +18,9 @@ use crate::{Core, Millis, ReplicatedCall};
 
 /// The number of its own terms that an SCM remembers.
 const TERMS_MAX: usize = 256;
-/// The name of the replicated setting with a leader's term, and the time of day from which its wait to discard replicas counts.
+/// The name of a replicated setting that holds a leader's term, and the wall-clock time at which its wait before discarding replicas began.
 const DISCARD_WAIT: &str = "OzonideDiscardWait";
-/// A wait that ends this soon is not continued: clocks differ, and the previous leader may not have stepped down yet.
+/// A new leader does not continue its predecessor's wait if less than this is left: clocks differ, and the predecessor may not have stepped down yet.
 const HANDOVER_MARGIN_MS: Millis = 15_000;
 
 /// The events that waits count from.
@@ -28,7 +28,7 @@ pub(crate) struct Waits {
     started: Millis,
     /// When this SCM became the leader, or else when it started.
     leads_since: Millis,
-    /// When it was last seen to lead.
+    /// When this SCM was last seen to lead.
     led_until: Millis,
     earlier_terms: VecDeque<Range<Millis>>,
     /// Whether each running datanode has sent a heartbeat in this term.
@@ -100,8 +100,8 @@ impl Core {
         self.propose(ReplicatedCall::SaveConfiguration { service: DISCARD_WAIT.to_owned(), value });
     }
 
-    /// How long the previous leader has waited, if it was still waiting and so has discarded nothing. A term without the setting may
-    /// have had a leader of another release.
+    /// How long the previous leader has waited, if it was still waiting and so has discarded nothing. The setting must be from the term just
+    /// before, since a term without it may have had a leader of another release.
     fn discard_wait_before(&self, term: u64, now: Millis) -> Option<Millis> {
         let (previous, since) =
             std::str::from_utf8(self.ledger.setting(DISCARD_WAIT)?).ok()?.split_once(' ')?;
@@ -190,8 +190,8 @@ impl Core {
             && now >= self.reports_due()
     }
 
-    /// A new leader waits only for one heartbeat of each datanode. At worst it repeats a replication of its predecessor, which leaves
-    /// a surplus replica.
+    /// The time from which replications may be scheduled. A new leader waits only for one heartbeat of each datanode. At worst it repeats a
+    /// replication of its predecessor, which leaves a surplus replica.
     pub(crate) fn reports_due(&self) -> Millis {
         let wait = self.rules.wait_after_safe_mode_ms;
         let heard = self.heartbeats_due();
@@ -213,8 +213,8 @@ impl Core {
         self.replicates(now) && now >= self.discards_due()
     }
 
-    /// A discarded replica is gone for good, so this wait is never cut short: the commands of earlier leaders, which are not
-    /// replicated, must have had time to take effect.
+    /// The time from which replicas may be discarded. That cannot be undone, so this wait is never cut short: the commands of earlier
+    /// leaders, which are not replicated, must have had time to take effect.
     pub(crate) fn discards_due(&self) -> Millis {
         let since = self.waits.discards_ended.max(self.safe_mode.exited_ms().unwrap_or(0));
         since.saturating_add(self.rules.wait_after_safe_mode_ms).max(self.heartbeats_due())

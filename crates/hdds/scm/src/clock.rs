@@ -53,7 +53,7 @@ pub fn scms<'a>(members: impl Iterator<Item = &'a Member>, pages: &PageClient) -
     addresses.map(|address| Peer::Direct(address.to_string())).collect()
 }
 
-/// Some healthy datanodes, on as many hosts as possible.
+/// Chooses healthy datanodes to compare the time with, on as many hosts as possible.
 pub fn datanodes(core: &Core, pages: &PageClient) -> Vec<Peer> {
     let mut hosts = HashSet::new();
     let healthy = core.nodes.iter().filter(|node| node.health == NodeHealth::Healthy);

@@ -12,9 +12,9 @@ use ozone_http::health::HEARTBEAT_PROMPT_PATH;
 
 use crate::shared::Shared;
 
-/// A heartbeat that is waiting for its response takes the command within this time.
+/// The delay before a prompt. A heartbeat that is already waiting for its response takes the command within this time, and needs no prompt.
 const DELAY: Duration = Duration::from_millis(30);
-/// A silent member holds up later prompts this long.
+/// The timeout of a prompt. A silent datanode holds up later prompts for this long.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const PROMPTS_AT_ONCE: usize = 256;
 const RESPONSE_BYTES_MAX: usize = 1024;
@@ -32,7 +32,7 @@ pub async fn send(shared: Arc<Shared>, pages: PageClient) {
 /// The address at which `pages` reaches a datanode, if it has such a port.
 pub fn http_address(pages: &PageClient, datanode: &DatanodeDetailsProto) -> Option<String> {
     let port = datanode.ports.iter().find(|port| port.name.eq_ignore_ascii_case(pages.scheme()))?;
-    // Certificates name the host.
+    // Use the host name, not the IP address, since certificates name the host.
     Some(format!("{}:{}", datanode.host_name, port.value))
 }
 

@@ -21,10 +21,10 @@ use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
 use crate::{database, prepare, security};
 
-/// The SCM of this machine.
+/// Describes the SCM of this machine and its files.
 ///
 /// # Errors
-/// The configuration is malformed, or names none.
+/// The configuration is malformed, or names no SCM on this machine.
 pub fn member(conf: &Configuration) -> anyhow::Result<Member> {
     let settings = &ScmSettings::read(conf)?;
     let directory = directories::metadata_directory(conf, DB_DIRS)?;
@@ -50,15 +50,15 @@ pub fn member(conf: &Configuration) -> anyhow::Result<Member> {
     })
 }
 
-/// The configuration with the credentials of this SCM.
+/// Returns the configuration with the credentials of this SCM.
 ///
 /// # Errors
-/// It is malformed.
+/// The configuration is malformed.
 pub fn logged_in(conf: &Configuration) -> anyhow::Result<Configuration> {
     Ok(SecuritySettings::logged_in(conf, Service::Scm, &ScmSettings::read(conf)?.host)?)
 }
 
-/// The cluster of this machine's data disks.
+/// Returns the id of the cluster to which this machine's data disks belong.
 ///
 /// # Errors
 /// The configuration is malformed.
@@ -67,7 +67,7 @@ pub fn cluster_of_data_disks(conf: &Configuration) -> anyhow::Result<Option<Stri
     Ok(last.filter(|(file, _)| file.ends_with("hdds/VERSION")).map(|(_, cluster_id)| cluster_id))
 }
 
-/// What this SCM has stored, if anything. With `verifies`, it reads all of the database.
+/// Returns a summary of what this SCM has stored, if anything. With `verifies`, it reads the whole database.
 ///
 /// # Errors
 /// Its files cannot be used.
@@ -98,7 +98,7 @@ pub fn local_state(conf: &Configuration, verifies: bool) -> anyhow::Result<Optio
     Ok(last.map(|_| state))
 }
 
-/// This SCM, with the files that a state of the cluster `group` replaces.
+/// As [`member`], with the files that a restore of the cluster `group` replaces. Fails if this SCM has containers of another cluster.
 fn member_for(conf: &Configuration, group: GroupId) -> anyhow::Result<Member> {
     let mut member = member(conf)?;
     if let Ok(Some(local)) = local_state(conf, false) {

@@ -12,7 +12,7 @@ use crate::format::{BlockRef, Extent};
 /// The blocks of one service's archive.
 #[async_trait]
 pub trait Blocks: Send + Sync {
-    /// Allocates a block. It exists once something is appended. An urgent one may use the last free space.
+    /// Allocates a block, which exists once something is appended. An urgent block may use the last free space of a disk.
     async fn create(&self, is_urgent: bool) -> anyhow::Result<Box<dyn NewBlock>>;
 
     /// Lists the blocks, including those whose deletion is pending.
@@ -31,7 +31,7 @@ pub trait Blocks: Send + Sync {
 /// A block that is being written.
 #[async_trait]
 pub trait NewBlock: Send + Sync {
-    /// Its id.
+    /// The block's id.
     fn id(&self) -> BlockRef;
 
     /// Appends all of `data` or nothing, durably; `label` is the same in every call. After an error the block must be dropped, and
@@ -42,30 +42,30 @@ pub trait NewBlock: Send + Sync {
 /// A block as the datanodes have it.
 #[derive(Clone, Debug)]
 pub struct Stored {
-    /// Its label, not verified.
+    /// The block's label, whose authenticity has not been verified.
     pub label: String,
-    /// Its length, and where to read it.
+    /// The block's length, and where to read it.
     pub location: BlockLocation,
 }
 
-/// What the datanodes have of an archive.
+/// The blocks of an archive that the datanodes have, and what SCM reports about the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
     /// The blocks that were found.
     pub blocks: BTreeMap<BlockRef, Stored>,
-    /// Containers that may have more, each with the reason why it was not listed.
+    /// The containers that may hold further blocks, each with the reason why it could not be listed.
     pub unlisted: Vec<String>,
     /// An administrator has given up the states before this time.
     pub window_dropped_ms: u64,
-    /// The times whose deleted blocks SCM keeps; `None` from an earlier release.
+    /// The times whose deleted blocks SCM keeps; `None` if SCM is of an earlier release.
     pub kept: Option<Kept>,
     /// The other services that have an archive in the cluster.
     pub other_services: BTreeSet<String>,
     /// The UUIDs of the datanodes that are in use and respond.
     pub datanodes: BTreeSet<String>,
-    /// Those of the decommissioned ones.
+    /// The UUIDs of the decommissioned datanodes.
     pub decommissioned: BTreeSet<String>,
-    /// For a restore: those that are being decommissioned.
+    /// The UUIDs of the datanodes that are being decommissioned. A restore needs them.
     pub decommissioning: BTreeSet<String>,
 }
 

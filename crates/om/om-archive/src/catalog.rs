@@ -11,11 +11,11 @@ use crate::seal::{Keys, MasterKey};
 pub struct Block {
     pub label: Label,
     pub stored: Stored,
-    /// Why the block must not be used. Its label is then only a claim.
+    /// Why the block must not be used, if so. The label of such a block cannot be trusted.
     pub defect: Option<String>,
-    /// Whether new blocks get the same key.
+    /// Whether the block has the master key that new blocks get.
     pub has_current_key: bool,
-    /// Its key, if that is derived from a cluster key.
+    /// The block's master key, if that is derived from a cluster key.
     pub derived_key: Option<MasterKey>,
 }
 
@@ -29,17 +29,17 @@ pub struct Catalog {
     pub blocks: BTreeMap<BlockRef, Block>,
     /// Blocks whose label this release cannot parse.
     pub unknown: Vec<BlockRef>,
-    /// The rest of the listing.
+    /// The listing without its blocks.
     pub listing: Listing,
     has_keys: bool,
-    /// The epoch and the state up to which a holder of a key confirms that the archive had none. Anybody can forge an
-    /// unencrypted block, so a reader that has a key uses none without this.
+    /// The epoch and the state up to which the archive was unencrypted, as confirmed by a writer that has a key. Anybody can forge an
+    /// unencrypted block, so without this confirmation a reader that has a key uses no such block.
     pub unencrypted_until: Option<(u64, Point)>,
-    /// Whether it may have blocks of the [former service](Self::former_service).
+    /// Whether the archive may still have blocks of the [former service](Self::former_service).
     pub has_former_blocks: bool,
 }
 
-/// A log block, as far as it belongs to a chain.
+/// A log block, or the prefix of one that belongs to a chain.
 #[derive(Clone, Copy)]
 pub struct Link<'a> {
     pub extent: Extent,
@@ -47,9 +47,9 @@ pub struct Link<'a> {
     pub log: &'a LogLabel,
 }
 
-/// Log blocks without a gap.
+/// A sequence of log blocks without a gap.
 pub struct Chain<'a> {
-    /// The oldest first; never empty.
+    /// The blocks, oldest first; never empty.
     pub links: Vec<Link<'a>>,
     /// Why the block before the first cannot be used, if there was one.
     gap: Option<String>,
@@ -58,7 +58,7 @@ pub struct Chain<'a> {
 impl Catalog {
     pub fn new(mut listing: Listing, service: &str, keys: &Keys) -> Self {
         let stored = std::mem::take(&mut listing.blocks);
-        // One label may have the key of another.
+        // A label may pass on the key of another label, so repeat until no new key turns up.
         loop {
             let known = keys.inherited_count();
             let catalog = Self::open(&stored, listing, service, keys);
@@ -199,7 +199,7 @@ impl Catalog {
         Ok(Chain { links, gap })
     }
 
-    /// When the member of a stream noted that it archives no more.
+    /// When the writer of a stream marked it as disabled, if it did.
     pub fn disabled_ms(&self, stream: u64) -> Option<u64> {
         let mark = self.links().find(|it| it.log.is_disabled && it.log.stream == stream)?;
         Some(mark.label.time_ms)
@@ -223,7 +223,7 @@ impl<'a> Chain<'a> {
         bases
     }
 
-    /// The blocks with the frames after a checkpoint, and with a label that names it.
+    /// The blocks from a checkpoint to the head of the chain: they have the frames after `base`, and a label that names it.
     pub fn since(&self, base: &Base) -> anyhow::Result<&[Link<'a>]> {
         let named = self.links.iter().rposition(|it| it.log.base.as_ref() == Some(base));
         let links = &self.links[..named.map_or(0, |at| at + 1)];

@@ -11,7 +11,7 @@ pub use crate::schemas::archive::{
     Notes, Point,
 };
 
-/// Blocks of another format are neither read nor freed.
+/// The version of the format. Blocks of another version are neither read nor freed.
 pub const FORMAT: u32 = 1;
 /// LZ4 compresses nothing by more than this factor.
 const EXPANSION_MAX: usize = 256;

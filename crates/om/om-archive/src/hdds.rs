@@ -1,4 +1,4 @@
-//! The archive's blocks in a cluster.
+//! Implements [`Blocks`] on a cluster's SCM and datanodes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -27,45 +27,45 @@ use crate::blocks::{Blocks, Listing, NewBlock, Stored, Unsupported};
 use crate::format::{BlockRef, Extent};
 
 const CHUNK_BYTES: usize = 1 << 20;
-/// An append fails if a request is not acknowledged for so long.
+/// An append fails if a request is not acknowledged within this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an append waits for the third replica.
 const LAST_REPLICA_WAIT: Duration = Duration::from_millis(200);
-/// How long an allocation waits for SCM if there is a spare block, and how long any other call does.
+/// How long an allocation waits for SCM before it uses the spare block. Other calls to SCM wait for [`SCM_TIMEOUT`].
 const SPARE_AFTER: Duration = Duration::from_millis(600);
 const SCM_TIMEOUT: Duration = Duration::from_secs(15);
 /// For how long a container or pipeline is avoided after a failed append.
 const EXCLUSION: Duration = Duration::from_secs(120);
 const CONTAINERS_AT_ONCE: usize = 64;
-/// Blocks or containers in one request to SCM.
+/// The maximum number of blocks or containers in one request to SCM.
 const BATCH: usize = 2_000;
 
 /// Issues the tokens of a secure cluster, for the user [`archive::OWNER_SUFFIX`].
 pub trait Tokens: Send + Sync {
-    /// To read and write a block.
+    /// Returns a token to read and write a block.
     fn for_block(&self, block: BlockId) -> Option<String>;
-    /// To list a container.
+    /// Returns a token to list a container.
     fn for_container(&self, container: ContainerId) -> Option<String>;
 }
 
-/// How an archive is reached.
+/// The clients and settings with which an archive is accessed.
 #[derive(Clone)]
 pub struct HddsSettings {
     /// The id of the OM service.
     pub service: String,
-    /// Of new blocks; RATIS.
+    /// The replication config of new blocks. It must be RATIS.
     pub replication: ReplicationConfig,
-    /// SCM's client port.
+    /// The client for SCM's client port.
     pub scm: ScmClient,
-    /// SCM's block port.
+    /// The client for SCM's block port.
     pub scm_blocks: ScmBlockClient,
-    /// The datanodes.
+    /// The connections to the datanodes.
     pub datanodes: Datanodes,
-    /// In a secure cluster.
+    /// The issuer of tokens; `None` unless the cluster is secure.
     pub tokens: Option<Arc<dyn Tokens>>,
     /// Returns the encoded [`recovery::Sender`] of a deletion.
     pub sender: Arc<dyn Fn() -> anyhow::Result<Vec<u8>> + Send + Sync>,
-    /// For a restore: lists in safe mode too, and asks all datanodes for replicas that SCM does not know yet.
+    /// Whether to list also in safe mode, and to ask all datanodes for replicas that SCM does not know yet. A restore sets this.
     pub is_thorough: bool,
 }
 
@@ -90,10 +90,10 @@ async fn ask_scm<T, E: Into<anyhow::Error>>(
 }
 
 impl Hdds {
-    /// Makes no call yet.
+    /// Creates the handle, without calling SCM or a datanode.
     pub fn new(mut settings: HddsSettings) -> Self {
         let mut tuned = settings.datanodes.settings().clone();
-        // Checksums are part of every listing, so there is one for each chunk.
+        // Checksums are part of every listing, so each chunk gets only one.
         (tuned.bytes_per_checksum, tuned.verify_checksum) = (CHUNK_BYTES as u32, true);
         (tuned.chunk_bytes, tuned.piggyback) = (CHUNK_BYTES, true);
         (tuned.watch, tuned.watch_all_wait) = (WatchLevel::Majority, LAST_REPLICA_WAIT);
@@ -154,7 +154,7 @@ impl Hdds {
         let mut listed = stream::iter(wanted).map(list).buffer_unordered(CONTAINERS_AT_ONCE);
         let mut found = Vec::new();
         while let Some((container, contents)) = listed.next().await {
-            // A single replica may lack the first block.
+            // One replica alone may lack the first block, so it takes two responses to rule a container out.
             if container.service.is_none() && contents.blocks.is_empty() && contents.responses > 1 {
                 self.0.unrelated.lock().insert(container.id);
             } else {
@@ -238,7 +238,7 @@ impl Blocks for Hdds {
 
     async fn list_of(&self, service: &str) -> anyhow::Result<Listing> {
         let HddsSettings { scm, is_thorough, .. } = &self.0.settings;
-        // It may not know all replicas yet, and the archive would look incomplete.
+        // In safe mode, SCM may not know all replicas yet, and the archive would look incomplete.
         ensure!(*is_thorough || !ask_scm(scm.in_safe_mode()).await?, "SCM is in safe mode");
         let locations = ask_scm(Locations::query(scm)).await?.ok_or(Unsupported)?;
         let mut listing = Listing {
@@ -377,7 +377,7 @@ impl NewBlock for OpenBlock {
         let appending = async {
             let written = writer.append(&data).await?;
             (location.block, location.length) = (written.block, written.length);
-            // A majority has then applied the commit too, so that a listing finds it.
+            // After the sync, a majority has applied the commit too, so that a listing finds it.
             sync_block(datanodes, &location).await
         };
         if let Err(error) = appending.await {

@@ -1,6 +1,6 @@
-//! The past times whose keys still have their blocks, although they were deleted since. Does no I/O.
+//! The past times whose keys still have their blocks, even if the keys were deleted since. Does no I/O.
 //!
-//! SCM keeps such blocks and reports those times. The labels of the log show the retention time too, which a rebuilt SCM has forgotten.
+//! SCM keeps such blocks and reports those times. The labels of the log record the retention time too, since a rebuilt SCM has forgotten it.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -9,10 +9,10 @@ use hdds_proto::recovery::Kept;
 
 use crate::catalog::Catalog;
 
-/// Consecutive times, in milliseconds since 1970.
+/// A range of times, in milliseconds since 1970.
 pub type Span = RangeInclusive<u64>;
 
-/// What one listing shows. It stays valid as time passes.
+/// The kept times according to one listing. The value stays valid as time passes.
 #[derive(Clone, Debug, Default)]
 pub struct KeptTimes {
     by_scm: Option<Kept>,
@@ -29,7 +29,7 @@ impl KeptTimes {
         let dropped_ms = noted.fold(listing.window_dropped_ms, u64::max);
         let mut links: Vec<_> = catalog.links().collect();
         links.sort_by_key(|it| (it.label.time_ms, it.label.block));
-        // A label applies until the next one of its member, or else until that of a leader.
+        // A label's retention time applies until the next label of the same member, or else until the next label of a leader.
         let (mut by_labels, mut next_ms, mut leader_ms) =
             (BTreeMap::new(), BTreeMap::new(), u64::MAX);
         for link in links.into_iter().rev() {
@@ -51,7 +51,7 @@ impl KeptTimes {
         Some(freed.max()?.max(self.dropped_ms))
     }
 
-    /// The oldest first. The last has no end.
+    /// The kept spans, oldest first. The last span has no end.
     pub fn spans(&self, now_ms: u64) -> Vec<Span> {
         let mut spans = vec![self.labelled_since_ms(now_ms).unwrap_or(now_ms)..=u64::MAX];
         if let Some(kept) = &self.by_scm {

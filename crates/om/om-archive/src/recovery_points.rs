@@ -1,6 +1,7 @@
-//! The states that an archive can restore, by what the datanodes and SCM have.
+//! Computes the states that an archive can restore, from what the datanodes and SCM have.
 //!
-//! A time needs a complete checkpoint before it, the log from there on, and the [blocks of the keys](crate::kept) that were deleted since.
+//! To be restorable, a time needs a complete checkpoint before it, the log from there on, and the
+//! [blocks of the keys](crate::kept) that were deleted since.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,16 +23,16 @@ pub struct History {
     pub writer: Identity,
     /// The stream of that chain.
     pub stream: u64,
-    /// Its last state.
+    /// The last state of that chain.
     pub end: Point,
     /// The times that can be restored with all their data, in milliseconds since 1970; the oldest first.
     pub spans: Vec<RangeInclusive<u64>>,
 }
 
-/// What one listing shows. It stays valid as time passes, and while the member that has made it goes on writing.
+/// The restorable states according to one listing. The value stays valid as time passes, and while the member that has listed goes on writing.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveryPoints {
-    /// One for each complete chain, whatever has become of its data; the furthest first.
+    /// One entry for each complete chain, the furthest first. The spans ignore whether the keys still have their blocks.
     chains: Vec<History>,
     kept: KeptTimes,
     /// The time of the oldest change that the member has not archived.
@@ -41,7 +42,7 @@ pub struct RecoveryPoints {
 }
 
 impl RecoveryPoints {
-    /// One for each epoch, the highest first.
+    /// The history of each epoch, the highest epoch first.
     pub fn histories(&self, now_ms: u64) -> Vec<History> {
         let kept = self.kept.spans(now_ms);
         let archived_ms = self.unarchived_ms.map_or(now_ms, |ms| ms.saturating_sub(1));
@@ -60,7 +61,7 @@ impl RecoveryPoints {
             .collect()
     }
 
-    /// The times that can be restored in `epoch` and those before it. A later one is a trial.
+    /// The times that can be restored in `epoch` and the epochs before it. A later epoch is a trial restore, and does not count.
     pub fn spans(&self, epoch: u64, now_ms: u64) -> Vec<RangeInclusive<u64>> {
         let histories = self.histories(now_ms).into_iter();
         union(histories.filter(|it| it.writer.epoch <= epoch).flat_map(|it| it.spans))
@@ -96,7 +97,7 @@ impl Reader {
     }
 }
 
-/// Finds recovery points, and remembers what it has read for that.
+/// Finds recovery points, and caches what it has read to find them.
 pub(crate) struct Finder<'a> {
     reader: &'a Reader,
     pub manifests: Manifests<'a>,
@@ -109,8 +110,8 @@ impl<'a> Finder<'a> {
         Self { reader, manifests: Manifests::new(reader), ends: BTreeMap::new() }
     }
 
-    /// `own` is the last block and state of the chain that the caller goes on writing. `is_freed` tells the blocks whose
-    /// deletion it has queued.
+    /// Finds the recovery points in a catalog. `own` is the last block and state of the chain that the caller goes on writing. `is_freed`
+    /// returns whether the caller has queued the deletion of a block.
     pub async fn find(
         &mut self,
         catalog: &Catalog,
@@ -126,7 +127,7 @@ impl<'a> Finder<'a> {
             end,
             spans: vec![span],
         };
-        // The epoch of the caller's chain, and the time from which that makes the others needless.
+        // The epoch of the caller's chain, and the time from which that chain makes the other chains of the epoch needless.
         let mut covered = None;
         if let Some((tail, end)) = own
             && let Ok(chain) = catalog.chain(tail)
@@ -185,7 +186,7 @@ impl<'a> Finder<'a> {
         None
     }
 
-    /// The last state in a block, or any from `enough_ms` on, so that the growing log of another member is not read again and again.
+    /// The last state in a block. A cached state from `enough_ms` on suffices, so that the growing log of another member is not read again and again.
     async fn end(&mut self, catalog: &Catalog, head: Link<'_>, enough_ms: u64) -> Option<Point> {
         let (known, read) = self
             .ends

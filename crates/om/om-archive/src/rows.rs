@@ -1,4 +1,5 @@
-//! The edits of one write batch, as the archive stores them. Rows replay in any later release; commands would need the old rules.
+//! Encodes the edits of one write batch for the archive. The archive stores rows, not commands, because rows replay in any later release,
+//! whereas commands would need the rules of the release that applied them.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -28,7 +29,7 @@ pub fn encode(batch: &Batch, is_archived: fn(&str, &[u8]) -> bool) -> Option<Byt
     (!runs.is_empty()).then(|| compress(&Rows { runs }))
 }
 
-/// The batch that [`encode`] has kept.
+/// Decodes the output of [`encode`] into a batch.
 ///
 /// # Errors
 /// The bytes are corrupt, or name a table that is not among `tables`.

@@ -7,7 +7,7 @@
 //! A block's key is derived by HKDF from the master key and the whole label, which has a random salt. Without a key file the master
 //! key is all zeros: the tags then detect corruption, and nothing is secret.
 //!
-//! A master key may be derived from a cluster key. That is removed at once when it is rotated, so the labels of the log *pass on*
+//! A master key may be derived from a cluster key. A cluster key is removed at once when it is rotated, so the labels of the log *pass on*
 //! such a master key, encrypted with their own, for as long as a block needs it.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ use crate::format::{FORMAT, Label};
 
 const LENGTH_BYTES: usize = 4;
 const PUBLIC_KEY: MasterKey = [0; 32];
-/// Begins the name of a derived key.
+/// The prefix of the name of a derived key.
 const DERIVED: &str = "cluster key ";
 
 pub(crate) type MasterKey = [u8; 32];
@@ -34,9 +34,9 @@ pub(crate) type MasterKey = [u8; 32];
 /// The master keys of an archive, if it is encrypted.
 pub struct Keys {
     configured: Option<MasterKeys>,
-    /// What labels have passed on.
+    /// The former master keys that were found in labels.
     inherited: Mutex<BTreeSet<MasterKey>>,
-    /// What new labels pass on.
+    /// The former master keys that new labels pass on.
     passed_on: Mutex<BTreeSet<MasterKey>>,
 }
 
@@ -44,7 +44,7 @@ impl Keys {
     /// The setting that names the key file.
     pub const SETTING: &str = "ozonide.om.archive.keys.file";
 
-    /// `derived` has a key for the id of each cluster key. Without a key file, the first of them encrypts.
+    /// `derived` has a master key for the id of each cluster key. Without a key file, the first derived key encrypts new blocks.
     pub fn new(mut file: Option<MasterKeys>, derived: Vec<(String, [u8; 32])>) -> Self {
         for (id, key) in derived {
             let name = format!("{DERIVED}{id}");
@@ -65,7 +65,7 @@ impl Keys {
         *self.passed_on.lock() = needed;
     }
 
-    /// Grows when [`Self::open`] finds a key that opens further blocks.
+    /// The number of keys found in labels. It grows when [`Self::open`] finds a key that may open further blocks.
     pub(crate) fn inherited_count(&self) -> usize {
         self.inherited.lock().len()
     }
@@ -91,7 +91,8 @@ impl Keys {
         Ok((STANDARD.encode(encoded), cipher))
     }
 
-    /// Parses a label of this format. It is intact only if it was unsealed, and authentic only if it also names a key.
+    /// Parses a label; `None` if it is not of this format. The label is intact only if the second value is
+    /// `Ok`, and authentic only if it also names a key.
     pub(crate) fn open(&self, text: &str) -> Option<(Label, anyhow::Result<Unsealed>)> {
         let mut encoded = STANDARD.decode(text).ok()?;
         let tag = encoded.split_off(encoded.len().checked_sub(MAX_TAG_LEN)?);
@@ -100,7 +101,7 @@ impl Keys {
         Some((label, unsealed))
     }
 
-    /// Tries every key, because two that had the same name can only be in one file if one of them is renamed.
+    /// Verifies a label. Every key is tried, whatever its name, because two keys that had the same name fit into one key file only if one is renamed.
     fn unseal(&self, label: &Label, encoded: &[u8], tag: &[u8]) -> anyhow::Result<Unsealed> {
         let (name, configured) =
             (label.key.as_ref(), self.configured.iter().flat_map(|it| it.keys.values()));
@@ -149,7 +150,7 @@ pub(crate) struct Unsealed {
     pub cipher: Cipher,
     /// Whether new blocks get the same master key.
     pub has_current_key: bool,
-    /// Its master key, if that is derived from a cluster key.
+    /// The block's master key, if that is derived from a cluster key.
     pub derived_key: Option<MasterKey>,
 }
 

@@ -16,15 +16,15 @@ use crate::client::{CallError, CallId};
 use crate::proto::UserInformationProto;
 use crate::wire::Target;
 
-/// After this time a client is checked again, as when it reconnects, so that changed groups count.
+/// After this time a client is checked again, as when it reconnects, so that a change of its groups takes effect.
 const ADMISSION_LIFETIME: Duration = Duration::from_secs(10);
 
-/// A server as its own process reaches it; see [`crate::client::RpcClient::call_local`].
+/// A handle through which a process calls its own server; see [`crate::client::RpcClient::call_local`].
 #[derive(Clone)]
 pub struct LocalServer {
     shared: Weak<Shared>,
     address: SocketAddr,
-    /// What proxy user rules, ACLs and the audit log take for the address of its callers.
+    /// The address that proxy user rules, ACLs and the audit log see for local callers.
     caller: SocketAddr,
     ip: Arc<str>,
 }
@@ -33,7 +33,7 @@ pub struct LocalServer {
 pub(crate) struct LocalClient<'a> {
     pub id: [u8; 16],
     pub admission: &'a Admission,
-    /// Its Kerberos principal, and the users of its connection context.
+    /// Returns the client's Kerberos principal, and the users of its connection context.
     pub identity: &'a (dyn Fn() -> (Option<String>, UserInformationProto) + Sync),
 }
 
@@ -49,7 +49,7 @@ struct Admitted {
 }
 
 impl RpcServer {
-    /// Returns the entry for clients in this process.
+    /// Returns the handle for clients in this process.
     pub fn local(&self) -> LocalServer {
         let mut address = self.address;
         if address.ip().is_unspecified() {
@@ -139,7 +139,7 @@ impl LocalServer {
     }
 }
 
-/// A call that was begun is always finished: a task takes it over if its caller gives up.
+/// Runs a call in its caller's task. If the caller gives up, a new task takes the call over, so that no call stops halfway.
 struct InPlace<'a> {
     future: Option<CallFuture>,
     shared: &'a Shared,

@@ -1,12 +1,12 @@
-//! What the replicas' answers say about the length of a block. No other code decides that, and this does no I/O.
+//! Derives the length of a block from the answers of its replicas. No other code decides that, and this module does no I/O.
 
 use super::{BlockLength, Replicas};
 
-/// The answers so far.
+/// A summary of the answers that have arrived so far.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answers {
     replicas: usize,
-    /// Those that have told their length, or that they lack the block.
+    /// The number of replicas that have reported their length, or that they lack the block.
     answered: usize,
     failed: usize,
     longest: Option<BlockLength>,
@@ -14,7 +14,7 @@ pub(super) struct Answers {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Length {
-    /// `None` if nothing was committed to the block.
+    /// The length is known. It is `None` if nothing was committed to the block.
     Known(Option<BlockLength>),
     /// A replica that has not answered may be longer.
     Unknown,
@@ -24,9 +24,9 @@ pub(super) enum Length {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wait {
     No,
-    /// A majority has answered, so they have at most data that was not acknowledged.
+    /// A majority has answered, so any further data on the other replicas was never acknowledged.
     Briefly,
-    /// A minority may lack acknowledged data, but a reader makes do with it once they are lost.
+    /// The minority that has answered may lack acknowledged data. A reader accepts its length only once the other datanodes are lost.
     WhileAlive,
     ToTheEnd,
 }
@@ -77,7 +77,7 @@ mod tests {
 
     const ACKNOWLEDGED: u64 = 2;
 
-    /// What can have come from three replicas, of which a majority has the acknowledged bytes.
+    /// Every combination of answers from three replicas, of which a majority has the acknowledged bytes.
     fn all_cases() -> impl Iterator<Item = Answers> {
         let digits = |number: u64, base: u64| [0, 1, 2].map(|at| number / base.pow(at) % base);
         let lengths = (0..4_u64.pow(3)).map(move |it| digits(it, 4));

@@ -1,4 +1,4 @@
-//! Which writes a volume takes as it fills up. Each priority has a floor of free space:
+//! Decides which writes a volume accepts as it fills up. Each priority has a floor of free space, below which its writes are rejected:
 //!
 //! | priority | at admission | in the Raft log |
 //! |---|---|---|
@@ -13,10 +13,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::reserve::small_bytes;
 use super::{Usage, Volume};
 
-/// A write needs space for so many of its size, since others may be admitted before it shows in the free space.
+/// At admission, a write needs this multiple of its size, since other writes may be admitted before it shows in the free space.
 const CONCURRENT_WRITES: u64 = 4;
-/// The same in the log. Large writes thus leave space for small ones on a follower that is fuller than its leader, where
-/// otherwise every trim would fail a pipeline.
+/// The same multiple for a write that is appended to the Raft log. Large writes thus leave space for small ones on a follower that is fuller
+/// than its leader. Otherwise every trim of a block volume would fail a pipeline there.
 const APPENDED_WRITES: u64 = 2;
 
 /// How much of a full volume's free space a write may use.
@@ -24,20 +24,20 @@ const APPENDED_WRITES: u64 = 2;
 pub enum WritePriority {
     /// The data of clients, imports and reconstructions.
     Ordinary,
-    /// It frees space later and can wait: a checkpoint of an archive, or the compaction of a block volume.
+    /// A write that frees space later and can wait: a checkpoint of an archive, or the compaction of a block volume.
     Deferrable,
-    /// A block volume cannot free space without it.
+    /// A write without which a block volume cannot free space.
     Reclaiming,
     /// The log of an archive, for which all deletions wait.
     Urgent,
 }
 
-/// When a write of so many bytes is checked.
+/// The stage at which a write is checked, with the size of the write in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteStage {
-    /// A rejection fails only the write.
+    /// The write has just arrived. A rejection fails only the write.
     Admission(u64),
-    /// Its entry is being appended to a Raft log. A rejection fails the pipeline, so the floors are lower.
+    /// The write's entry is being appended to a Raft log. A rejection fails the pipeline, so the floors are lower.
     Append(u64),
 }
 
@@ -55,13 +55,14 @@ impl Drop for QueuedWrite {
 }
 
 impl Volume {
-    /// Records a write that has passed its last check. The queue of a slow disk can hold more than its minimum of free space.
+    /// Counts a write that has passed its last check against the free space, since the queue of a slow disk can hold more bytes than the
+    /// volume's minimum of free space.
     pub fn count_queued(self: &Arc<Self>, bytes: u64) -> QueuedWrite {
         self.space.queued.fetch_add(bytes, Relaxed);
         QueuedWrite { volume: Arc::clone(self), bytes }
     }
 
-    /// Whether this volume has space for a write. Blocks if it is full.
+    /// Whether this volume has space for a write. On a full volume, this does blocking I/O.
     pub fn admits(&self, priority: WritePriority, stage: WriteStage) -> bool {
         use WritePriority::{Deferrable, Ordinary, Reclaiming, Urgent};
         use WriteStage::{Admission, Append};

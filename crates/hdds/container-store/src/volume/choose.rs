@@ -16,7 +16,7 @@ pub enum Size {
     UpTo(u64),
 }
 
-/// Chooses the volume for a replica, and a stalled one only if no other has space.
+/// Chooses the volume for a replica. A stalled volume is chosen only if no other has space.
 ///
 /// # Errors
 /// `DISK_OUT_OF_SPACE` if no volume has enough free space.
@@ -43,9 +43,9 @@ fn best<T: Copy>(disks: &[(Usage, T)], size: Size) -> Option<T> {
     least_loaded(disks, bytes).or_else(|| last_to_fill(disks, size))
 }
 
-/// Of the volumes on which all containers can grow to their full size, the one with the fewest open
-/// containers, to spread writes, and among those the emptiest. A volume with less than half the
-/// average free space, or a container more than its share, counts as having one more.
+/// Chooses among the volumes on which all containers can grow to their full size: the one with the fewest open containers, to spread writes,
+/// and among those the emptiest. A volume counts as having one more open container if it has less than half the average free space, or if it
+/// holds a container more than its share of the data.
 fn least_loaded<T: Copy>(disks: &[(Usage, T)], bytes: u64) -> Option<T> {
     fn expected(usage: &Usage) -> u64 {
         usage.committed.saturating_add(usage.unfilled)
@@ -105,7 +105,7 @@ mod tests {
         }
     }
 
-    /// Disks of these sizes in containers, of which they take so many, three at a time; how many each has then.
+    /// Fills disks with `containers`, three at a time, and returns how many each disk gets. `sizes` are capacities in containers.
     fn filled(sizes: &[u64], containers: usize) -> Vec<u64> {
         let mut disks: Vec<(Usage, usize)> = sizes.iter().map(empty).zip(0..).collect();
         for _ in 0..containers / 3 {

@@ -1,7 +1,8 @@
-//! A file that holds space back for the time when other software has taken all the rest.
+//! A file that holds space back for the time when other software has taken all the rest of the disk.
 //!
-//! Closing a container, recording or archiving a deletion and compacting a pack all write before they free anything. The reserve is released
-//! only for these, since whatever has filled the disk would take it too. It is below the free space at which writes are rejected.
+//! Closing a container, recording or archiving a deletion and compacting a pack all write before they free anything. The
+//! reserve is released only for these writes, since whatever has filled the disk would take it too. The reserve is smaller
+//! than the free space at which ordinary writes are rejected.
 
 use std::io;
 use std::path::Path;
@@ -12,9 +13,9 @@ use rustix::fs::{FallocateFlags, fallocate};
 use super::{SPACE_RESERVE, Volume};
 use crate::destroy;
 
-/// The size of the reserve in bytes, unless that is over 1% of the disk.
+/// The size of the reserve in bytes, but at most 1% of the disk.
 const RESERVE_BYTES: u64 = 16 << 20;
-/// Its size once the disk is 90% full, unless that is over 0.25% of the disk: space for a large checksum tree and a flush.
+/// The size of the reserve once the disk is 90% full, but at most 0.25% of the disk. It holds a large checksum tree and a database flush.
 const LARGE_RESERVE_BYTES: u64 = 256 << 20;
 
 pub(super) fn small_bytes(fs: Capacity) -> u64 {
@@ -27,7 +28,7 @@ fn wanted_bytes(fs: Capacity) -> u64 {
 }
 
 impl Volume {
-    /// Creates the reserve if there is space for it. Blocks.
+    /// Creates the reserve if there is space for it. This does blocking I/O.
     pub fn fill_space_reserve(&self) {
         let Ok(fs) = self.host.capacity(&self.root) else { return };
         let wanted = wanted_bytes(fs);
@@ -39,7 +40,7 @@ impl Volume {
         }
     }
 
-    /// Releases the reserve if the disk is nearly out of space. Comes before a write that leads to free space.
+    /// Releases the reserve if the disk is nearly out of space. Call it before a write that leads to free space.
     pub(crate) fn make_room(&self) {
         release_if_exhausted(&self.host, &self.cluster_dir);
     }
@@ -67,7 +68,7 @@ fn allocate(host: &Host, path: &Path, bytes: u64) -> io::Result<()> {
     {
         return Ok(());
     }
-    // A compressing file system would store no zeros.
+    // The file gets random bytes, since zeros would take no space on a compressing file system.
     let noise: Vec<u8> = (0..1 << 16).flat_map(|_| host.random_bytes()).collect();
     (file.size()?..bytes).step_by(noise.len()).try_for_each(|offset| {
         file.write_all_at(&noise[..noise.len().min((bytes - offset) as usize)], offset)

@@ -19,27 +19,28 @@ use super::scans::checksum_error;
 use super::{Dispatcher, container_id};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long one read waits.
+/// The longest time that one read waits for the backlog.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// A failed read waits no later than this after the start: the pipeline probably lacks a majority.
+/// Failed reads wait for a replay only during this period after the start. If the replay takes longer, the pipeline probably lacks a majority.
 const REPLAY_PERIOD: Duration = Duration::from_mins(1);
 
-/// `None` for a pipeline whose Raft group does not run.
+/// Returns the progress of a pipeline's log, or `None` if its Raft group does not run.
 type ProgressOf = dyn Fn(GroupId) -> Option<LogProgress> + Send + Sync;
 
-/// What the Raft logs have that the replicas lack.
+/// Tracks the entries that the Raft logs have and the replicas lack.
 #[derive(Default)]
 pub(crate) struct Backlog {
-    /// With the end of [`REPLAY_PERIOD`].
+    /// The source of the logs' progress, and the end of [`REPLAY_PERIOD`].
     progress: OnceLock<(Box<ProgressOf>, Instant)>,
-    /// Containers to which an entry of this pipeline failed to apply.
+    /// The containers to which a log entry failed to apply, each with the entry's pipeline.
     failed: Mutex<FxHashMap<ContainerId, GroupId>>,
     /// Pipelines whose Raft group has failed here, while their other members can answer.
     stopped: Mutex<FxHashSet<GroupId>>,
 }
 
 impl Backlog {
-    /// A sole member acknowledges an entry only when it has applied it. So a full disk takes nothing from its replica, except in a replay.
+    /// Records that an entry failed to apply. A full disk on a sole member is ignored, except in a replay: such a member acknowledges an
+    /// entry only after applying it, so its replica lacks no acknowledged data.
     pub(crate) fn add_failure(&self, pipeline: GroupId, container: ContainerId, code: Code) {
         let progress = self.progress.get().and_then(|(progress, _)| progress(pipeline));
         let is_unacknowledged = progress.is_some_and(|it| it.is_alone && it.is_replayed);
@@ -48,7 +49,8 @@ impl Backlog {
         }
     }
 
-    /// Reads go on waiting for a sole member, since SCM removes its pipeline at once and no other replica has the data.
+    /// Records that a pipeline's Raft group has failed here, so that reads stop waiting for it. If the group has no other member, they keep
+    /// waiting: SCM removes such a pipeline at once, and no other replica has the data.
     pub(crate) fn add_stopped_group(&self, pipeline: GroupId) {
         let progress = self.progress.get().and_then(|(progress, _)| progress(pipeline));
         if progress.is_some_and(|it| !it.is_alone) {
@@ -71,7 +73,7 @@ impl Dispatcher {
         self.backlog.progress.get_or_init(|| (Box::new(progress), Instant::now() + REPLAY_PERIOD));
     }
 
-    /// Whether a replica may lack acknowledged data that a log has. `is_applied` tells that of the log of a pipeline.
+    /// Whether a replica may lack acknowledged data that a log has. `is_applied` returns whether the log of a pipeline is applied far enough.
     pub fn has_backlog(
         &self,
         id: ContainerId,
@@ -82,7 +84,7 @@ impl Dispatcher {
             pipeline.parse().is_ok_and(|group| !is_applied(group) && self.store.has_log(pipeline))
         };
         let lags = match self.store.get(id) {
-            // It may be in any of the logs.
+            // The entry that creates the container may be in any of the logs.
             None => self.store.logs().iter().any(|pipeline| lags(pipeline)),
             Some(replica) if matches!(replica.state(), Open | Closing | Unhealthy) => {
                 lags(replica.origin_pipeline())
@@ -92,7 +94,7 @@ impl Dispatcher {
         (lags || self.backlog.failed.lock().contains_key(&id)) && !planted!(BacklogIsIgnored)
     }
 
-    /// Runs a command. A query for a length waits for the backlog, and another read that fails during a replay is repeated after it.
+    /// Runs a command. A query for a length first waits for the backlog. Any other read that fails during a replay is repeated after the replay.
     pub(super) async fn run_past_backlog<T, F: Future<Output = Result<T, StoreError>>>(
         &self,
         request: &Request,
@@ -106,7 +108,7 @@ impl Dispatcher {
         let is_replayed = |group| progress(group).is_some_and(|it| it.is_replayed);
         let now = Instant::now();
         if asks_for_length(request) {
-            // Later entries were not acknowledged when the query came, and neither were those that a new leader truncates.
+            // Wait only for the entries that were acknowledged when the query came. Entries that a new leader truncates never were.
             let mut ends = FxHashMap::default();
             let is_applied = |group| {
                 progress(group).is_some_and(|it| {
@@ -136,7 +138,8 @@ impl Dispatcher {
         run().await
     }
 
-    /// Whether the block of a read has a row, but other data. A small block is synced only in the log, so a power cut can leave that.
+    /// Whether the block of a read has a row, but data that fail its checksums. A power cut can leave that state, since a small block is
+    /// synced only in the Raft log.
     async fn awaits_its_data(&self, id: ContainerId, request: &Request) -> bool {
         let (Some(container), Some(block)) = (self.store.get(id), block_of_read(request)) else {
             return false;
@@ -181,7 +184,8 @@ fn block_of_read(request: &Request) -> Option<DatanodeBlockId> {
     whole.or(chunk).or(small).or(request.read_block.as_ref().map(|it| it.block_id))
 }
 
-/// Without a BCSID, a replica returns whatever it has. Erasure-coded blocks have none, and no log.
+/// Whether a request asks for the length of a block. A GetBlock without a BCSID does, since the replica then returns whatever it has.
+/// Erasure-coded blocks are exempt: they have neither a BCSID nor a Raft log.
 fn asks_for_length(request: &Request) -> bool {
     let block = request.get_block.as_ref().map(|it| &it.block_id);
     request.cmd_type() == Type::GetCommittedBlockLength

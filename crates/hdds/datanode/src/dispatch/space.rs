@@ -49,7 +49,7 @@ pub(super) fn priority(request: &Request) -> WritePriority {
     }
 }
 
-/// The data that a request really carries, whatever length it claims.
+/// The number of data bytes that a request really carries, whatever length it claims.
 pub(super) fn payload_bytes(request: &Request) -> u64 {
     let chunk = request.write_chunk.as_deref().and_then(|write| write.data.as_ref());
     let small = request.put_small_file.as_deref().map(|small| &small.data);
@@ -117,8 +117,8 @@ impl Dispatcher {
             })
     }
 
-    /// Asks SCM to close the open containers of the volumes that are at their minimum. If all are,
-    /// SCM knows that from the node report, and the containers are used again once there is space.
+    /// Asks SCM to close the open containers of the volumes that are at their minimum of free space. If all volumes are, the containers stay
+    /// open: SCM knows that state from the node report, and uses them again once there is space.
     pub fn leave_full_volumes(&self) {
         let is_at_minimum = |volume: &Volume| volume.usage().is_some_and(|it| it.is_at_minimum());
         let working = || self.store.volumes().iter().filter(|volume| !volume.is_failed());
@@ -146,7 +146,7 @@ impl Dispatcher {
             return Ok(());
         }
         let priority = priority(request);
-        // For other writes it stays open, or SCM would create a container for each retry.
+        // Only an ordinary write closes the container. For writes with a priority, SCM would otherwise create a container for each retry.
         if priority == WritePriority::Ordinary && state == ReplicaState::Open {
             self.ask_for_close(container, Reason::ContainerFull);
         }

@@ -20,14 +20,14 @@ const WAIT_AFTER_FOLLOWER: Duration = Duration::from_secs(2);
 /// How long the followers may take once the leader has responded.
 const WAIT_AFTER_LEADER: Duration = Duration::from_millis(200);
 
-/// What the verdicts of the SCMs amount to. The strings name the owner's machine.
+/// The combined verdict of the SCMs. The strings name the machine that owns the id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 enum Decision {
     #[default]
     Unanswered,
     Granted,
     Wait(String),
-    /// This is final: the owner has gone on, so the data here are outdated.
+    /// The rejection is final: the owner has kept working under this id, so the data here are outdated.
     Duplicate(String),
 }
 
@@ -77,7 +77,7 @@ impl IdClaim {
 pub(crate) async fn run(node: Arc<Node>, scms: Vec<ScmDatanodeClient>) {
     let (claim, settings) = (&node.claim, &node.settings);
     let pause = settings.heartbeat_initial_interval.min(settings.heartbeat_interval);
-    // An endpoint first reports that its SCM is reachable.
+    // Wait until an endpoint reports that its SCM is reachable.
     claim.repeat.notified().await;
     loop {
         let stage = node.services().map_or(Stage::Starting, |_| Stage::Serving);
@@ -93,11 +93,12 @@ pub(crate) async fn run(node: Arc<Node>, scms: Vec<ScmDatanodeClient>) {
             _ => drop(timeout(pause, claim.repeat.notified()).await),
         }
     }
-    // The process stays, so that `ozone admin status` names it and no supervisor restarts it at a lucky moment.
+    // A duplicate keeps running, so that `ozone admin status` names it, and so that no supervisor
+    // restarts it at a moment when its claim would succeed.
     loop {
         ask(&node, &scms, Stage::Withdrawn).await;
         if node.services().is_some() {
-            // Only an exit takes it out of its Raft groups.
+            // A process that already serves must exit, since nothing else takes it out of its Raft groups.
             return ozone_daemon::stop::give_up(&claim.rejection().unwrap_or_default());
         }
         sleep(pause).await;
@@ -122,8 +123,8 @@ async fn ask(node: &Node, scms: &[ScmDatanodeClient], stage: Stage) -> Vec<Verdi
     verdicts
 }
 
-/// One SCM that knows a serving owner prevents a start, and the leader chooses among twins that start together. Only a majority
-/// of all `scms` makes a duplicate, so that two twins cannot both give up.
+/// Combines the verdicts. One SCM that knows a serving owner prevents a start, and the leader chooses among twins that start together. Only
+/// a majority of all `scms` can declare a duplicate, so that two twins cannot both give up.
 fn decide(verdicts: &[Verdict], scms: usize) -> Decision {
     let with = |outcome| verdicts.iter().filter(move |verdict| verdict.outcome() == outcome);
     if let Some(verdict) = with(Outcome::Duplicate).nth(scms / 2) {

@@ -1,6 +1,6 @@
-//! Remembers the OM services that SCM has named, so that an SCM without its database knows whether it is shared.
+//! Remembers the OM services that SCM has named, so that an SCM that has lost its database learns whether several services share it.
 //!
-//! `<metadata>/ozonide-om-services` has a line for each.
+//! The file `<metadata>/ozonide-om-services` has one line for each service.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -15,7 +15,7 @@ const FILE: &str = "ozonide-om-services";
 
 pub(crate) struct OmServices {
     path: PathBuf,
-    /// What the file has; `None` until it is read.
+    /// The contents of the file; `None` until it is read.
     stored: Mutex<Option<BTreeSet<String>>>,
 }
 
@@ -26,7 +26,7 @@ fn read(path: &Path) -> io::Result<BTreeSet<String>> {
     }
 }
 
-/// Returns what the file has afterwards.
+/// Adds the `named` services to the file, up to the limit, and returns its new contents.
 fn extend(path: &Path, named: Vec<String>) -> io::Result<BTreeSet<String>> {
     let mut services = read(path)?;
     let before = services.len();

@@ -15,11 +15,11 @@ use crate::node::Services;
 use crate::pipeline::message;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// By then, SCM has repeated its command with the default settings.
+/// The attempts end after five minutes. By then, SCM has repeated its command with the default settings.
 const ATTEMPTS_MAX: usize = 300;
 
-/// `token` is SCM's container token, which a secure pipeline verifies as for any client. `services` is weak so that a stopped
-/// datanode releases its disks at once.
+/// Submits the close until it succeeds. `token` is SCM's container token, which a secure pipeline verifies as for any client. `services` is
+/// weak so that a stopped datanode releases its disks at once.
 pub(super) async fn submit(
     services: Weak<Services>,
     group: GroupId,

@@ -11,12 +11,12 @@ use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_types::ContainerId;
 use parking_lot::Mutex;
 
-/// Further containers of a batch share a lane.
+/// The maximum number of lanes, each of which is a thread. Further containers of a batch share a lane.
 const LANES_MAX: usize = 8;
 
 /// A committed log entry.
 pub(super) struct Entry {
-    /// Its place in the batch.
+    /// The entry's position in the batch.
     pub position: usize,
     pub index: u64,
     pub request: Box<Request>,

@@ -12,7 +12,7 @@ use multiraft::StateMachineError;
 use super::first_chunk::BlockKey;
 use super::to_ratis_error;
 
-/// A rejection matters only until its client has seen it, so this is far more than are in flight.
+/// The maximum number of remembered rejections. One matters only until its client has seen it, and far fewer chunks than this are in flight.
 const CHUNKS_MAX: usize = 16_384;
 
 /// The rejected chunks that were not admitted since, by block and offset.

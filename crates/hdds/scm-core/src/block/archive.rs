@@ -1,8 +1,8 @@
 //! Chooses the container for a block of an OM's archive.
 //!
-//! An archive has one open container, not one on every pipeline and disk. No block of a key is freed before its deletion is
-//! archived, so the archive gets containers and pipelines on full datanodes too. They keep a reserve for it.
-//! Block volumes use the same way, with containers of their OM, for the writes by which they free space.
+//! An archive has one open container, not one on every pipeline and disk. No block of a key is freed before its deletion is archived, so the
+//! archive gets containers and pipelines on full datanodes too, which keep a reserve for it. Block volumes take the same path for the writes
+//! by which they free space, but get containers of their OM.
 
 use hdds_proto::block::Status;
 use hdds_types::{ContainerId, PipelineId};

@@ -1,7 +1,8 @@
 //! Reclaims the space of deleted blocks in open containers.
 //!
-//! Datanodes delete blocks only in closed containers, and a container that never fills up would stay open. So SCM closes it, and its
-//! writers get another. Each early close leaves a small container to be tracked for good, so the less it frees, the longer it waits.
+//! Datanodes delete blocks only in closed containers, and a container that never fills up would stay open. So SCM closes
+//! it, and its writers get another. Each early close leaves a small container that SCM must keep tracking, so the less
+//! space a close frees, the longer SCM waits.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -13,21 +14,21 @@ use rustc_hash::FxHashMap;
 use crate::ledger::Container;
 use crate::{Core, Millis};
 
-/// The maximum containers closed to reclaim space in one round of block deletion.
+/// The maximum number of containers that are closed to reclaim space in one round of block deletion.
 const CLOSED_PER_ROUND_MAX: usize = 1_000;
 /// Closing a container counts as a small gain if it frees less than 1/`SMALL_SHARE` of the
 /// container size.
 const SMALL_SHARE: u64 = 20;
-/// The maximum containers closed per hour for a small gain, while clients write.
+/// The maximum number of containers that are closed per hour for a small gain, while clients write.
 const SMALL_PER_HOUR_MAX: usize = 12;
-/// Fewer deleted bytes are no reason by themselves to close a container.
+/// Deleted bytes below this amount are by themselves no reason to close a container.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
 /// A datanode needs the space of a container's deleted blocks once they take 1/`SCARCE_SHARE` of what it has left.
 const SCARCE_SHARE: u64 = 16;
 /// The time without a block allocation after which the cluster is quiet.
 const QUIET_AFTER_MS: Millis = 2 * 60_000;
 const HOUR_MS: Millis = 3_600_000;
-/// The age from which a single deleted block closes a container.
+/// The age of an open container from which a single deleted block is enough to close it.
 const AGE_MAX_MS: Millis = 24 * HOUR_MS;
 
 /// Deletions that wait for open containers to close.
@@ -45,14 +46,14 @@ pub(super) struct Reclaim {
 struct Waiting {
     blocks: u64,
     bytes: u64,
-    /// The blocks of unknown size. Their writers have aborted, before or after they wrote them.
+    /// The number of blocks of unknown size. Their writers have aborted, before or after writing them.
     uncommitted: u64,
 }
 
 /// What closing a container would free in each replica.
 struct Gain {
     bytes: u64,
-    /// The bytes if every uncommitted block was written in full.
+    /// The freed bytes if every uncommitted block was written in full.
     bytes_max: u64,
     /// The deleted fraction of the container's blocks or bytes, whichever is larger.
     share: f64,
@@ -70,7 +71,7 @@ impl Reclaim {
         let (waiting, blocks) = (self.waiting.entry(id).or_default(), transaction.local_id.len());
         match transaction.total_size_per_replica {
             None => waiting.uncommitted += blocks as u64,
-            // These were reserved for small keys, and are hardly ever written.
+            // Blocks of size 0 were reserved for small keys, and are hardly ever written.
             Some(0) => {}
             Some(bytes) => {
                 waiting.blocks += blocks as u64;
@@ -89,7 +90,7 @@ impl Reclaim {
 }
 
 impl Gain {
-    /// Estimates it from the last reports. A block of unknown size counts as an average one.
+    /// Estimates the gain from the last container reports. A block of unknown size counts as an average one.
     fn of(container: &Container, waiting: Waiting, block_bytes: u64) -> Self {
         let used = container.replicas.iter().map(|replica| replica.used_bytes);
         let reported = match container.replication {
@@ -143,7 +144,7 @@ impl Core {
                     (self.space_shortage(replication, now).is_some(), datanodes.is_some())
                 });
             let reason = if lacks_space {
-                // Its writers cannot go on anyway.
+                // The container's writers cannot go on anyway, so it closes without a grace period.
                 self.leader.without_grace.insert(id);
                 "writes fail for lack of space"
             } else if !(lacks_datanodes && self.is_irreplaceable(id, &closed, now))
@@ -182,7 +183,7 @@ impl Core {
         if self.is_space_scarce(container, gain) {
             return Some("a datanode needs the space");
         }
-        // Only the leader sees allocations.
+        // Only the leader sees allocations, so only the time as leader counts as quiet.
         let is_quiet =
             self.time_led_since(self.deletion.reclaim.last_allocation, now) >= QUIET_AFTER_MS;
         let reclaim = &mut self.deletion.reclaim;
@@ -203,8 +204,8 @@ impl Core {
         })
     }
 
-    /// Whether a container takes blocks, and its pipeline neither has another for them, apart from
-    /// those that were just `closed`, nor can get one.
+    /// Whether this is the only container of its pipeline that takes blocks, and the pipeline cannot get another. The containers that were
+    /// just `closed` do not count.
     fn is_irreplaceable(
         &self,
         id: ContainerId,

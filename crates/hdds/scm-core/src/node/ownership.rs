@@ -25,9 +25,9 @@ use crate::{Core, Millis, Rules, convert};
 
 /// The last calls of a killed process may arrive late, so two processes count as concurrent only after this time.
 const OVERLAP_MIN_MS: Millis = 3_000;
-/// The rejected processes that are remembered for one id.
+/// The maximum number of rejected processes that are remembered for one id.
 const CONTENDERS_MAX: usize = 16;
-/// The calls of an owner that are remembered, to recognize a copy of its memory.
+/// The number of an owner's calls that are remembered. A repeated call reveals a clone of the running process.
 const CALLS_MAX: usize = 32;
 
 /// Where a datanode's process runs.
@@ -61,21 +61,21 @@ impl fmt::Display for Machine {
     }
 }
 
-/// The RPC client id, which Java's datanodes and ours generate at each start.
+/// A process, identified by the RPC client id that Java's and Ozonide's datanodes generate at each start.
 type Process = [u8; 16];
 
 /// The sender of a claim, registration or heartbeat.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The id that it uses.
+    /// The datanode id that the caller uses.
     pub id: DatanodeId,
-    /// Its RPC client id.
+    /// The caller's RPC client id.
     pub process: Process,
     /// The RPC call id and retry count, which one process never repeats.
     pub call: (i32, i32),
-    /// Where it runs.
+    /// The machine on which the caller runs.
     pub machine: Machine,
-    /// What it does.
+    /// Whether the caller is starting, is serving, or has withdrawn its claim.
     pub stage: Stage,
 }
 
@@ -84,7 +84,7 @@ pub struct Caller {
 pub struct Probe {
     /// The machine that [`Admission::NeedsProbe`] has named.
     pub machine: Machine,
-    /// The result.
+    /// Whether the connection succeeded.
     pub is_open: bool,
 }
 
@@ -102,13 +102,13 @@ pub enum Admission {
 /// A running process that is rejected because another has its id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Duplicate {
-    /// The id of both.
+    /// The datanode id that both processes use.
     pub id: DatanodeId,
     /// The machine that keeps the id.
     pub owner: Machine,
     /// The machine that is rejected.
     pub rejected: Machine,
-    /// For how long it has been rejected.
+    /// For how long the process has been rejected.
     pub for_ms: Millis,
 }
 
@@ -117,15 +117,15 @@ struct Owner {
     process: Option<Process>,
     machine: Machine,
     is_serving: bool,
-    /// When it last called.
+    /// When the owner last called.
     heard: Millis,
-    /// When it last called from the address of `machine`.
+    /// When the owner last called from the address of `machine`.
     heard_at_address: Millis,
-    /// Whether SCM has reached its port. Behind a firewall or NAT, a failed probe proves nothing.
+    /// Whether SCM has ever reached the owner's port. Behind a firewall or NAT, a failed probe proves nothing.
     was_reachable: bool,
-    /// Its latest calls, each with whether it came from the address of `machine`.
+    /// The owner's latest calls, each with whether it came from the address of `machine`.
     calls: VecDeque<((i32, i32), bool)>,
-    /// Whether its virtual machine was cloned while it ran, so that only the address tells the two apart.
+    /// Whether the owner's virtual machine was cloned while it ran, so that only the address tells the two apart.
     is_forked: bool,
 }
 
@@ -143,7 +143,7 @@ impl Owner {
         }
     }
 
-    /// Whether the caller is this process.
+    /// Records the call, and returns whether it comes from the owner.
     fn recognize(&mut self, caller: &Caller) -> bool {
         if self.process != Some(caller.process) {
             return false;
@@ -169,7 +169,7 @@ struct Contender {
     machine: Machine,
     since: Millis,
     heard: Millis,
-    /// Whether it ran while the owner served. Its data are then outdated, so it must not profit from the owner's restart.
+    /// Whether the process ran while the owner served. Its data are then outdated, so it must not profit from the owner's restart.
     is_duplicate: bool,
 }
 
@@ -194,7 +194,7 @@ struct Evidence<'a> {
 }
 
 impl Ownership {
-    /// Returns `None` if it needs a probe.
+    /// Decides whether the caller gets the id. Returns `None` if the decision needs a probe.
     fn decide(&mut self, caller: &Caller, evidence: &Evidence<'_>) -> Option<Outcome> {
         let Evidence { rules, now, .. } = *evidence;
         self.last_call = Some((caller.machine.clone(), now));
@@ -226,7 +226,7 @@ impl Ownership {
     fn follow(&mut self, caller: &Caller, evidence: &Evidence<'_>) -> Option<()> {
         let owner = &mut self.owner;
         if owner.machine.ip != caller.machine.ip {
-            // Each connection may get another address from NAT, and no client connects to those.
+            // NAT may give each connection another source address, and no client connects to such an address.
             let may_be_translated = evidence.rules.datanodes_by_name && !owner.was_reachable;
             if may_be_translated || evidence.is_open? {
                 return Some(());
@@ -237,7 +237,7 @@ impl Ownership {
         Some(())
     }
 
-    /// Takes the caller's record out of the list, or makes one, and adds this call to it.
+    /// Removes the caller's record from the list, or creates one, and returns it updated with this call.
     fn remove_contender(&mut self, caller: &Caller, now: Millis) -> Contender {
         let known = self.contenders.iter().position(|it| it.process == caller.process);
         let known = known.map(|at| self.contenders.remove(at));
@@ -249,7 +249,7 @@ impl Ownership {
         Contender { process, machine, since, heard: now, is_duplicate }
     }
 
-    /// Returns `None` if it needs a probe.
+    /// Whether the caller may take the id from its owner. Returns `None` if the decision needs a probe.
     fn may_take_over(
         &self,
         caller: &Caller,
@@ -277,7 +277,7 @@ impl Ownership {
             return Some(silence.min(waited) >= rules.silent_after_ms);
         }
         let has_stopped = owner.was_reachable && !shares_address;
-        // This is a guess, so it counts once. Otherwise two processes would displace each other in turn.
+        // A restart is only a guess here, so a displaced process cannot claim it. Otherwise two processes would displace each other in turn.
         let looks_like_restart = (owner.machine.host == machine.host
             || owner.machine.ip == machine.ip)
             && self.displaced != Some(caller.process);

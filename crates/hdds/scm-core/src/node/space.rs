@@ -9,7 +9,7 @@ use hdds_types::space;
 use super::Node;
 use crate::{Millis, Rules};
 
-/// The steps of free space from which a datanode is not about to be full.
+/// A datanode with more than this many steps of free space ([`space::step_bytes`]) is not about to be full.
 const AMPLE_STEPS: u64 = 3;
 
 impl Node {

@@ -21,7 +21,7 @@ const STALLED_AFTER_MS: Millis = 10_000;
 /// The leader's state for substitute pipelines.
 #[derive(Default)]
 pub(crate) struct Substitutes {
-    /// The members that have not reported a stalled pipeline. They get no other.
+    /// The members that have failed to report a stalled pipeline. They are left out of new substitutes.
     pub(super) stragglers: FxHashSet<DatanodeId>,
     /// The substitutes with three members, which may exceed the pipeline limit.
     extra: Vec<PipelineId>,
@@ -76,7 +76,7 @@ impl Core {
         let mut members = self.choose_substitute(replication, |node| {
             node.takes_work() && node.healthy_volumes() > 0 && node.healthy_log_volumes() > 0
         });
-        // The emptiest one leads. A leader without space would reject the trims that a majority can still store.
+        // The emptiest member leads. A leader without space would reject trims of block volumes that a majority can still store.
         members.sort_by_key(|member| self.nodes.at(*member).map(Node::fullness));
         let suffices = members.len() == replication.required_nodes()
             || members.len() == degraded::MEMBERS
@@ -103,7 +103,7 @@ impl Core {
                     && !it.is_degraded()
             })
         };
-        // One at a time, since two substitutes would replace each other.
+        // Close one substitute at a time, since each of two would count as the replacement of the other.
         let needless = self.unclosed_pipelines().find(|it| match it.is_degraded() {
             true => !self.rules.degraded_pipelines || is_replaced(it.id),
             false => extra.contains(&it.id) && is_replaced(it.id),
@@ -219,7 +219,7 @@ impl Core {
                 && node.healthy_volumes() > 0
                 && !node.can_create_container(&self.rules)
         };
-        // Datanodes that fill up together would gain little, and leave containers that cannot be replicated.
+        // If the two members are about to be full as well, a degraded pipeline would gain little, and leave containers that cannot be replicated.
         let mut nodes = members.iter().filter_map(|member| self.nodes.at(*member));
         self.rules.degraded_pipelines
             && (self.nodes.len() > degraded::MEMBERS || self.misses_datanodes(now))

@@ -8,11 +8,11 @@ use hdds_types::{ContainerId, ContainerState, OperationalState, ReplicationConfi
 use crate::ledger::Container;
 use crate::{Core, Millis};
 
-/// The containers that are examined for one page, which bounds how long SCM's lock is held.
+/// The number of containers that are examined for one page, which bounds how long SCM's lock is held.
 const PAGE_CONTAINERS: usize = 20_000;
 
 impl Core {
-    /// The page that begins at the container `start`.
+    /// Returns the page of possible archive containers that begins at the container `start`. The first page also lists the datanodes.
     pub fn locate_archives(&self, start: u64, now: Millis) -> Response {
         let mut known = self.ledger.containers_from(ContainerId(start));
         let page = known.by_ref().take(PAGE_CONTAINERS);

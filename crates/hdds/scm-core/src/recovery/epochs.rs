@@ -35,13 +35,13 @@ pub struct Announcements {
 }
 
 impl Announcements {
-    /// Notes that a call has arrived, and returns since when that has happened regularly.
+    /// Records that a call has arrived, and returns the time since which calls have arrived without a gap.
     fn contact(&mut self, now: Millis) -> Millis {
         let unbroken = self.listening.filter(|(_, last)| now <= last + CONTACT_GAP_MS);
         self.listening.insert((unbroken.map_or(now, |(since, _)| since), now)).0
     }
 
-    /// The OM services that have announced an epoch, some of them repeatedly.
+    /// The OM services that have announced an epoch. A service appears once for each of its epochs.
     pub(super) fn services(&self) -> impl Iterator<Item = &str> {
         self.heard.keys().map(|(service, _)| service.as_str())
     }
@@ -106,8 +106,8 @@ impl Core {
         if epoch.number == 0 || known.is_some_and(|known| known.contains(&epoch.number)) {
             return Ok(());
         }
-        // An unknown epoch is not always new: this SCM may have lost its history, or a recovered member may start late. Numbers
-        // follow from the time, so one in the future says nothing.
+        // An unknown epoch is not always new: this SCM may have lost its history, or a recovered member may start late. Epoch numbers are
+        // derived from the time, so a number that lies in the future does not show which epoch is older.
         let may_be_former = self.ledger.has_lost_history() || epoch.cause() == Cause::Recover;
         let now_number =
             lost_ids::skip(0, 0, lost_ids::OM_ENTRIES_PER_SECOND_MAX, self.ledger.wall(now));
@@ -132,7 +132,7 @@ impl Core {
         Ok(())
     }
 
-    /// Returns `false`, and changes nothing, while it is unknown whether another epoch of the service runs.
+    /// Makes a restored epoch the current one. Returns `false`, and changes nothing, while it is unknown whether another epoch of the service runs.
     pub(super) fn activate_epoch(
         &mut self,
         state: &mut State,
@@ -170,8 +170,8 @@ impl Core {
         make_current(state, epoch).map(|()| true)
     }
 
-    /// Ends the holds of a service, which supersedes its restored epochs. A release that was delayed until its own OMs were
-    /// replaced by a restore must not do that, so its epoch must have been heard since.
+    /// Ends the holds of a service, which supersedes its restored epochs. The request may have been delayed until a restore replaced the OMs
+    /// that sent it. So it is rejected unless its epoch has been announced since the restored epochs began.
     pub(super) fn release_epoch(&self, state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
         if current(state, &epoch.service) != epoch.number {
             return Err(superseded(epoch));

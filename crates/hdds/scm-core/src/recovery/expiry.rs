@@ -36,7 +36,7 @@ pub(super) fn expire(state: &mut State, expire: Expire, now_ms: u64) -> Result<(
     Ok(())
 }
 
-/// Without an id, it also forgets the retention times. The services that still run state theirs again.
+/// Expires one protection, or without an id drops all protections and retention times. Services that still run send their retention times again.
 pub(super) fn unprotect(
     state: &mut State,
     unprotect: Unprotect,
@@ -55,7 +55,7 @@ fn expire_states(state: &mut State, before_ms: u64, now_ms: u64) {
     let is_needed = |it: &Protection| match it.from_ms {
         _ if it.is_backup() => true,
         _ if before_ms == now_ms => false,
-        // Any deletion that needs its blocks for longer has added another protection.
+        // A deletion whose blocks must stay longer has added another protection of the window.
         None => it.until_ms.saturating_sub(window_ms) > before_ms,
         Some(_) => {
             let has_the_rest = |later: &Protection| {

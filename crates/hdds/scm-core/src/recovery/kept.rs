@@ -1,4 +1,4 @@
-//! Tells which past times still have all their blocks: those within the retention time, a hold, or the protection of a span.
+//! Computes which past times still have all their blocks: those within the retention time, a hold, or the protection of a span.
 
 use hdds_proto::recovery::{Hold, Kept, KeptSpan, Protection, State};
 
@@ -8,7 +8,7 @@ use crate::{Core, Ledger, Millis, ReplicatedCall};
 
 /// The oldest time that the retention time covers.
 pub(super) fn retained_since(state: &State, now_ms: u64) -> u64 {
-    // An earlier release may have raised the retention time, so that only its protections prove anything.
+    // An earlier release does not store `kept_since_ms`, and may have raised the retention time. Then only its protections show what was kept.
     let protected = state.protections.iter().filter(|it| it.is_window).map(|it| it.since_ms).min();
     let since_ms = state.kept_since_ms.or(protected).unwrap_or(0).max(state.window_dropped_ms);
     since_ms.clamp(now_ms.saturating_sub(longest_window(state)), now_ms)
@@ -23,7 +23,7 @@ pub(super) fn held_since(state: &State) -> Option<u64> {
         .min()
 }
 
-/// Since when holds keep the protections of spans from expiring. In a lost history, they may have ended.
+/// Since when holds have kept the protections of spans from expiring. `None` after a lost history, in which the holds may have ended.
 pub(super) fn expiry_paused_since(state: &State) -> Option<u64> {
     let since_ms = state.holds.iter().map(|hold| hold.since_ms).min();
     since_ms.filter(|_| !state.holds.iter().any(Hold::is_for_lost_history))
@@ -46,7 +46,7 @@ impl Core {
         }
     }
 
-    /// A hold that begins now. It also covers the deletions that have not left the queue yet.
+    /// Returns a hold that begins now. The hold also covers the deletions that are still in the queue.
     pub(super) fn new_hold(&self, state: &State, now: Millis) -> Hold {
         let since_ms = self.ledger.wall(now);
         let freed_ms = self.ledger.wall(self.deletion.freed.max(now - self.time_as_leader(now)));
@@ -58,7 +58,8 @@ impl Core {
 }
 
 impl Ledger {
-    /// For tables that lack a part of their history, in which holds may have ended and the retention time may have been shorter.
+    /// Returns the call that limits the kept times to those from now on. It is for tables that lack a part of their history, during which
+    /// holds may have ended and the retention time may have been shorter.
     pub(super) fn doubt_kept(&self, now: Millis) -> Option<ReplicatedCall> {
         let (mut state, now_ms) = (self.recovery(now), Some(self.wall(now)));
         state.kept_since_ms = now_ms;

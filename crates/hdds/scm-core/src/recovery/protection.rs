@@ -1,9 +1,11 @@
-//! Backups, and the deletions that wait for their protection to expire.
+//! Protections, which keep deleted blocks for a backup or for the retention time. A deletion waits until its protections have expired.
 //!
-//! A protection needs no list of blocks. It is added before the checkpoint of `om.db`, so every block of the backup is either
-//! live then or deleted by a later transaction; and it ends at the last local id that was allocated when the backup was complete.
-//! The *window*, the last retention time, has a series of protections without such an end, which deletions renew. A shorter
-//! retention time and an abandoned history leave protections with an end, each for a span of times.
+//! A protection needs no list of blocks. A backup's protection is added before the checkpoint of `om.db`, so every block
+//! of the backup is either live then or deleted by a later transaction. The protection ends at the last local id that
+//! was allocated when the backup was complete.
+//!
+//! The *window* is the retention time before now. It has a series of protections without a last local id, which deletions renew. Shortening
+//! the retention time, or abandoning a history, leaves protections with a last local id, each of which keeps a span of past times.
 
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_proto::recovery::{
@@ -19,7 +21,7 @@ use crate::{Core, Millis, ScmError};
 /// A window is covered by about this many protections, so blocks stay for this fraction of it longer than they must.
 const PROTECTIONS_PER_WINDOW: u64 = 24;
 const WINDOW_STEP_MIN_MS: u64 = 2_000;
-/// The cluster times of two leaders differ by less.
+/// The assumed bound on the difference between the cluster times of two leaders.
 const SKEW_MS_MAX: u64 = 60_000;
 
 pub(super) fn longest_window(state: &State) -> u64 {
@@ -62,7 +64,7 @@ impl Core {
         is_due.then(|| Command::Retain(Retain::default()))
     }
 
-    /// Whether a clock that was ahead has dated the protection of a window. It would keep all deleted blocks until that date.
+    /// Whether a clock that was ahead has dated a window's protection in the future. Such a protection would keep all deleted blocks until that date.
     fn is_postdated(&self, protection: &Protection, now: Millis) -> bool {
         protection.is_window
             && protection.since_ms > self.ledger.wall(now).saturating_add(SKEW_MS_MAX)
@@ -115,7 +117,7 @@ impl Core {
         }
     }
 
-    /// Lets the states up to now expire by the window that they were promised.
+    /// Before the window shrinks, adds protections that keep the past times for `window_ms`, the retention time that applied to them.
     fn keep_window(
         &mut self,
         state: &mut State,
@@ -142,7 +144,7 @@ impl Core {
         Ok(())
     }
 
-    /// Protects the states that the holds cover, before they end.
+    /// Adds a protection for the past times that the holds cover, so that those times outlast the holds.
     pub(super) fn keep_held(
         &mut self,
         state: &mut State,

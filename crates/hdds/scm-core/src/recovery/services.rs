@@ -9,7 +9,7 @@ use hdds_types::container::{OM_SERVICES_REMEMBERED_MAX, UNKNOWN_OWNER};
 use crate::Core;
 
 impl Core {
-    /// Takes the services that a datanode has named at its registration.
+    /// Adds the services that a datanode has named at its registration.
     pub fn remember_om_services(&mut self, services: Vec<String>) {
         for service in services {
             if self.remembered_services.len() < OM_SERVICES_REMEMBERED_MAX {

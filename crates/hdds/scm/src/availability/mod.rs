@@ -1,7 +1,7 @@
-//! What clients can read and write now, for `ozone admin status`, the console and alerts.
+//! Finds what clients can read and write at present, for `ozone admin status`, the console and alerts.
 //!
-//! A datanode stays HEALTHY for minutes after it has stopped, so every SCM probes the datanodes. SCM itself only
-//! learns from this whose ports it can reach.
+//! A datanode stays HEALTHY for minutes after it has stopped, so every SCM probes the datanodes. The only result that reaches SCM's core is
+//! which ports SCM can connect to.
 
 mod probes;
 
@@ -30,10 +30,10 @@ use crate::shared::Shared;
 pub const BEAN: &str = "Ozonide:name=Availability";
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const PROBES_AT_ONCE: usize = 2_048;
-/// While the same datanodes are unreachable, the pause before the next assessment is this many times its duration.
+/// While the same datanodes are unreachable, the pause between two assessments is this many times the duration of one.
 const PAUSE_FACTOR: u32 = 50;
 const CONTAINERS_PER_LOCK: usize = 1_000;
-/// Counting ends here.
+/// An assessment stops once it has found this many unreadable containers.
 const UNREADABLE_MAX: usize = 10_000;
 const SAMPLES_MAX: usize = 100;
 
@@ -108,7 +108,7 @@ async fn watch(scm: Weak<Shared>, overdue_ms: Millis) {
     }
 }
 
-/// Where clients read.
+/// The address at which clients read from a datanode.
 fn client_address(node: &Node) -> Option<(String, u16)> {
     let port = node.details.ports.iter().find(|port| port.name == "STANDALONE")?;
     Some((node.details.ip_address.clone(), port.value.try_into().ok()?))
@@ -124,7 +124,7 @@ impl Availability {
         }
         let mut unreadable = shared.availability.lock().unreadable.clone();
         let this = Self { unreachable, ..Self::default() };
-        // SCM forgets which containers a dead datanode had.
+        // Start from the previous result, since SCM forgets which containers a dead datanode had.
         shared.read(|core| {
             unreadable.retain(|id| {
                 core.ledger.container(*id).is_some_and(|it| this.is_unreadable(core, it))
@@ -168,13 +168,13 @@ impl Availability {
             return false;
         }
         if !replicas().any(|it| is_away(it.node)) {
-            // Its datanodes are dead. The replication manager reports it as MISSING once it is closed.
+            // The container's datanodes are dead. The replication manager reports it as MISSING once it is closed.
             let has_blocks = container.keys > 0 || replicas().any(|it| it.keys > 0);
             return container.state == ContainerState::Closing && has_blocks;
         }
         match container.state {
             ContainerState::Deleting | ContainerState::Deleted => false,
-            // Its blocks, and some of its replicas, may not be reported yet.
+            // The blocks of an open container, and some of its replicas, may not be reported yet.
             ContainerState::Open => {
                 let pipeline = container.pipeline.and_then(|id| core.ledger.pipeline(id));
                 pipeline.is_none_or(|it| self.count_reachable(&it.members) < needed)
@@ -184,7 +184,7 @@ impl Availability {
         }
     }
 
-    /// Leaves out what could not be written with all datanodes either.
+    /// The replication configs whose writes fail. A config that needs more datanodes than are in service is left out.
     fn find_unwritable(&self, core: &Core) -> Vec<ReplicationConfig> {
         let in_service =
             core.nodes.iter().filter(|it| it.operational == OperationalState::InService);
@@ -237,7 +237,8 @@ impl Availability {
         })
     }
 
-    /// The replication manager's explanation, which counts unreachable replicas, with the verdict for clients.
+    /// Returns the replication manager's explanation, which counts unreachable replicas as present, and
+    /// adds whether clients cannot read the container.
     pub fn explain_container(
         &self,
         core: &Core,

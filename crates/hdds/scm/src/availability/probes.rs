@@ -75,7 +75,8 @@ impl History {
 mod tests {
     use super::*;
 
-    /// The seconds in which a datanode counts as unreachable, if its port responds and its heartbeats arrive until these.
+    /// The seconds in which a datanode counts as unreachable, if its port responds until `port_until` and
+    /// its heartbeats arrive until `heartbeats_until`.
     fn unreachable(port_until: u64, heartbeats_until: u64) -> Vec<u64> {
         let mut history = History::default();
         let is_unreachable = |second: &u64| {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HaManager, Member};
 use crate::machine::Machine;
 
-/// What other members need to recognize a rival, if this SCM leads.
+/// Describes this SCM's leadership, if it leads, so that the other members can recognize a rival leader.
 pub fn as_leader(raft: &MultiRaft, group: GroupId) -> Option<Leader> {
     raft.led_group(group).map(|led| Leader::new(group, led))
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use hdds_client::addresses::HostPort;
 
-/// Whether two addresses differ only in case, or in the domain of which one name has more.
+/// Whether two addresses differ only in case, or in that one host name has more domain labels.
 pub(super) fn is_alike(one: &str, other: &str) -> bool {
     let Some((one, other)) = HostPort::parse(one, 0).zip(HostPort::parse(other, 0)) else {
         return false;
@@ -15,8 +15,9 @@ pub(super) fn is_alike(one: &str, other: &str) -> bool {
 
 /// Whether an SCM that joins at `new` takes the place of the member at `old`.
 ///
-/// With another spelling that needs two signs, since each can deceive: two domains may have a host of the same name, a stale name may
-/// lead to another machine, and a member may just be down.
+/// If the spellings differ, two of three signs must agree: the names are alike, they resolve to the same address, and the
+/// old member is silent. Each sign alone can deceive: two domains may have a host of the same name, a stale name may lead to
+/// another machine, and a member may just be down.
 pub(super) async fn is_replaced(old: &str, new: &str, is_old_silent: bool) -> bool {
     match (is_alike(old, new), is_old_silent) {
         _ if old == new => true,

@@ -13,7 +13,8 @@ use tokio::net::TcpStream;
 use super::datanode::no_datanode;
 use crate::shared::Shared;
 
-/// A datanode whose old address has vanished waits this long. It allows for one lost SYN, which Linux repeats after a second.
+/// The timeout of a probe, and so the wait of a datanode whose old address has vanished. It allows for
+/// one lost SYN, which Linux repeats after a second.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_300);
 
 /// Identifies the sender of a call.
@@ -75,7 +76,7 @@ async fn decide(shared: &Shared, caller: &Caller) -> Result<String, (Outcome, Ma
     }
 }
 
-/// The port of a process that is frozen, or still opens its volumes, is open too: that process will go on.
+/// Whether the machine's port accepts connections. That includes a process that is frozen or still opens its volumes, since it will continue to run.
 async fn is_open(machine: &Machine) -> bool {
     let connect = TcpStream::connect((machine.ip.as_str(), machine.port));
     match tokio::time::timeout(PROBE_TIMEOUT, connect).await {

@@ -11,7 +11,7 @@ use ozone_daemon::tasks;
 use super::{Service, class, scm_error};
 use crate::authorization;
 
-/// Log entries of one command that are replicated at a time.
+/// The maximum number of log entries of one command that are replicated at a time.
 const ENTRIES_IN_FLIGHT_MAX: usize = 64;
 /// How often, and for how long, a command that must wait is planned again.
 const WAIT_INTERVAL: Duration = Duration::from_millis(250);
@@ -27,7 +27,7 @@ pub(super) async fn serve(
         service.require_leader(ScmPort::Client).await?;
         return Ok(service.shared.with(|core, now| core.recovery_response(None, now)));
     };
-    // SCM waits, not the client, so that clients of earlier releases need not know of it.
+    // SCM does the waiting, not the client, so that clients of earlier releases need not know that a command can wait.
     let started = Instant::now();
     while started.elapsed() < WAIT_MAX {
         match execute_detached(service, &context.user, command.clone()).await? {
@@ -57,7 +57,7 @@ async fn execute_detached(
     done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?
 }
 
-/// `None` if the command must wait. It does that without the lock, which announcements need.
+/// Plans and replicates a command. Returns `None` if the command must wait; the caller then waits without the lock, which announcements need.
 async fn execute(
     service: Service,
     user: String,

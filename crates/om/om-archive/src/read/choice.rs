@@ -10,23 +10,23 @@ use crate::catalog::{Catalog, Chain, Link};
 use crate::format::{Base, Identity, Manifest, Notes, Point};
 use crate::utc;
 
-/// The most datanodes or blocks that a message names.
+/// The maximum number of datanodes or blocks that a message names.
 pub(super) const NAMED_MAX: usize = 5;
 
 /// Which state to restore.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
-    /// The last one up to this time, in milliseconds since 1970; otherwise the last of all.
+    /// Selects the last state up to this time, in milliseconds since 1970. `None` selects the last state of all.
     pub at_ms: Option<u64>,
-    /// Only one of this epoch.
+    /// Restricts the choice to this epoch.
     pub epoch: Option<u64>,
-    /// Only one of this stream.
+    /// Restricts the choice to this stream.
     pub stream: Option<u64>,
     /// The present time.
     pub now_ms: u64,
     /// How many datanodes may be absent without hiding an acknowledged block.
     pub absent_max: usize,
-    /// Restores in spite of doubts.
+    /// Whether to restore in spite of doubts.
     pub force: bool,
 }
 
@@ -39,28 +39,28 @@ impl Wanted {
 /// What one stream can restore.
 #[derive(Clone, Debug)]
 pub struct StreamSummary {
-    /// Its id.
+    /// The stream's id.
     pub stream: u64,
-    /// Whose it is.
+    /// The member that writes the stream.
     pub writer: Identity,
-    /// When its last log block was begun.
+    /// When the stream's last log block was begun.
     pub active_ms: u64,
-    /// Whether it has ever had a complete checkpoint.
+    /// Whether the stream has ever had a complete checkpoint.
     pub has_checkpoint: bool,
-    /// The time of its oldest checkpoint.
+    /// The time of the stream's oldest checkpoint that is still there.
     pub since_ms: Option<u64>,
-    /// Its last state.
+    /// The stream's last state.
     pub end: Point,
-    /// The size of all blocks of its writer, on one replica.
+    /// The size of all blocks of the stream's writer, on one replica.
     pub bytes: u64,
-    /// Why that state cannot be restored.
+    /// Why the last state cannot be restored, if so.
     pub problem: Option<String>,
 }
 
 /// The last wanted state of a chain.
 pub(super) struct Candidate<'a> {
     chain: Chain<'a>,
-    /// The block in which it is reached.
+    /// The log block in which the state is reached.
     pub last: Link<'a>,
     pub end: Point,
     /// The time of the next frame, if the chain goes on.
@@ -75,7 +75,7 @@ impl Candidate<'_> {
         &self.last.label.writer
     }
 
-    /// The oldest state of its chain.
+    /// The oldest state of the candidate's chain.
     pub(super) fn start(&self) -> Point {
         self.chain.links[0].log.start
     }
@@ -106,7 +106,7 @@ pub(super) struct Plan<'a> {
     pub log: Vec<Link<'a>>,
     pub end: Point,
     pub notes: Notes,
-    /// Doubts that end when more datanodes have reported.
+    /// The doubts that may end when more datanodes have reported.
     pub awaited: Vec<String>,
     pub doubts: Vec<String>,
     /// Defects that do not affect the result.
@@ -121,7 +121,7 @@ impl Reader {
     #[compile_once]
     pub async fn streams(&self) -> anyhow::Result<(Vec<StreamSummary>, Vec<String>)> {
         let first = self.list_streams().await?;
-        // A listing is not atomic, and may have a new block without all that was written before it.
+        // A listing is not atomic, and may have a new block without all that was written before it. So a problem must show in a second listing.
         if first.0.iter().any(|it| it.problem.is_some()) {
             self.list_streams().await
         } else {
@@ -161,7 +161,7 @@ impl Reader {
         Ok((streams, catalog.listing.other_services.iter().cloned().collect()))
     }
 
-    /// The furthest first.
+    /// The last wanted state of each chain, ordered so that the one that reaches furthest comes first.
     async fn candidates<'a>(&self, catalog: &'a Catalog, wanted: &Wanted) -> Vec<Candidate<'a>> {
         let mut candidates = Vec::new();
         for chain in catalog.chains() {
@@ -313,11 +313,12 @@ impl Reader {
 struct Activity {
     first_ms: u64,
     last_ms: u64,
-    /// When it last knew that it was the current one.
+    /// The last time at which the epoch's leader knew that its epoch was the current one.
     current_ms: u64,
 }
 
-/// The epoch that began, or was confirmed as the current one, after all others had ended. The highest may be a trial restore.
+/// Chooses the epoch that began, or was confirmed as the current one, after all others had ended. The highest number does not decide, since
+/// that epoch may be a trial restore.
 fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<Option<u64>> {
     let mut epochs = BTreeMap::<u64, Activity>::new();
     for it in candidates {

@@ -1,6 +1,6 @@
 //! Finds the reasons why the chosen state may not be the right one.
 //!
-//! An old end of the log looks complete. So whatever suggests a later one is a *doubt*, which only the operator may overrule.
+//! A log whose last blocks are missing looks complete. So any sign of a later end is a *doubt*, which only the operator may overrule.
 
 use super::choice::{Candidate, NAMED_MAX, Plan, Wanted};
 use crate::catalog::{Catalog, Link};
@@ -88,7 +88,8 @@ fn absent_datanodes(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) 
     })
 }
 
-/// A log that has moved to other datanodes need not name them, so those that it has left are no witnesses of its end.
+/// A doubt if the log's datanodes were decommissioned and too few others are present. The log may have continued on newer datanodes without
+/// naming them, so the datanodes that it has left do not prove where it ends.
 fn absent_successors(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
     let listing = &catalog.listing;
     let has_left = |id: &&String| {
@@ -104,7 +105,7 @@ fn absent_successors(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted)
     })
 }
 
-/// A state that nothing has followed needs no deleted block.
+/// A doubt if the wanted time is not among the kept times. A state that no change has followed is exempt, since it needs no deleted block.
 fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
     let (at_ms, kept) = (wanted.at_ms?, KeptTimes::of(catalog));
     let is_followed =
@@ -124,7 +125,8 @@ fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) ->
     })
 }
 
-/// The last state of a history needs the blocks that another one has deleted since it became the current one.
+/// A doubt if another history replaced the chosen one longer ago than the kept times reach. The last state of a history needs the blocks
+/// that its successor has deleted.
 fn outlived(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
     let (epoch, end_ms) = (chosen.writer().epoch, chosen.end.time_ms);
     let current = catalog.links().filter(|it| it.log.is_current && it.label.writer.epoch != epoch);
@@ -144,7 +146,7 @@ fn disabled(catalog: &Catalog, chosen: &Candidate<'_>) -> Option<String> {
     Some(format!("it was disabled at {since}; it lacks later changes, which may have freed blocks"))
 }
 
-/// The changes between two streams have no time. They may be from before the wanted one.
+/// A doubt if the wanted time falls between two streams. The changes in that gap were not recorded, and may be from before the wanted time.
 fn within_gap(
     catalog: &Catalog,
     candidates: &[Candidate<'_>],
@@ -166,7 +168,8 @@ fn within_gap(
     })
 }
 
-/// When the clock was corrected, if it was ahead for the candidate's next frame. A later state of the writer then has an earlier time.
+/// If the candidate's next frame was dated by a clock that was ahead, returns when that clock was corrected. The sign is a later state of
+/// the same writer that has an earlier time.
 fn correction_ms(catalog: &Catalog, candidate: &Candidate<'_>) -> Option<u64> {
     let own = catalog.links().filter(|it| it.label.writer == *candidate.writer());
     let later = own.map(|it| it.log.start).filter(|start| start.index > candidate.end.index);
@@ -179,7 +182,8 @@ fn before_postdated(catalog: &Catalog, chosen: &Candidate<'_>) -> Option<String>
     Some(format!("the changes between {since} and {until} were dated by a clock that was ahead"))
 }
 
-/// Each member stamps its frames itself, but the operator has the time from the leader.
+/// A doubt if a follower's stream has changes that the leader dated after the wanted time. Each member dates its frames with its own clock,
+/// but the operator's time is that of the leader.
 fn ahead_of_leader(
     catalog: &Catalog,
     candidates: &[Candidate<'_>],
@@ -203,14 +207,15 @@ fn ahead_of_leader(
     ))
 }
 
-/// After `ozone om --empty`, the log index says nothing about which stream is the later one.
+/// A doubt if the same writer has a newer stream at a lower log index. After `ozone om --empty`, the log
+/// index does not show which stream is the later one.
 fn begun_anew(
     candidates: &[Candidate<'_>],
     chosen: &Candidate<'_>,
     wanted: &Wanted,
 ) -> Option<String> {
     let is_later = |it: &&Candidate<'_>| {
-        // A stream that ends in the future was replaced by one that began in its past.
+        // A stream that ends in the future is not newer, if the chosen stream began after its start and has replaced it.
         let is_postdated = it.end.time_ms > wanted.now_ms
             && (it.start().time_ms..=wanted.now_ms).contains(&chosen.start().time_ms);
         it.writer() == chosen.writer()

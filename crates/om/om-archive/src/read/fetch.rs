@@ -26,15 +26,15 @@ use crate::catalog::Catalog;
 use crate::format::{BlockRef, Extent, File, Identity, Point};
 use crate::{rows, utc};
 
-/// Pieces that are downloaded, and held in memory, at once.
+/// The number of pieces that are downloaded, and held in memory, at once.
 const PIECES_AT_ONCE: usize = 4;
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a fetch starts again without a block that it failed to read.
+/// The maximum number of times that a fetch starts again, each time without a further block that it failed to read.
 const UNREADABLE_MAX: usize = 100;
 
 /// Where and how to build the database.
 pub struct Target<'a> {
-    /// For the downloads and the result. `None` only plans.
+    /// The directory for the downloads and the result. With `None`, the fetch only chooses the state.
     pub directory: Option<&'a Path>,
     /// Opens the database among the files of a checkpoint.
     pub open: &'a dyn Fn(&Path) -> Result<Arc<dyn Store>, DbError>,
@@ -49,9 +49,9 @@ pub struct Target<'a> {
 /// A step of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub enum Progress<'a> {
-    /// It waits for datanodes, for this reason.
+    /// The fetch waits for datanodes, for this reason.
     Waiting(&'a str),
-    /// The bytes of the checkpoint that are here, and their total.
+    /// The bytes of the checkpoint that are downloaded, and their total.
     Downloading(u64, u64),
     /// The bytes of the log that are replayed, and their total.
     Replaying(u64, u64),
@@ -60,9 +60,9 @@ pub enum Progress<'a> {
 /// A restored state.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The directory with its files.
+    /// The directory with the state's files.
     pub directory: PathBuf,
-    /// Whose it was.
+    /// The member that archived the state.
     pub writer: Identity,
     /// The cluster's id.
     pub cluster_id: String,
@@ -70,14 +70,14 @@ pub struct Fetched {
     pub layout_version: u32,
     /// See [`crate::Notes::held_level`].
     pub held_level: Option<u32>,
-    /// Its last change.
+    /// The state's last change.
     pub end: Point,
     /// Defects of the archive, and doubts that were overruled.
     pub warnings: Vec<String>,
 }
 
 impl Reader {
-    /// Restores a state. Blocks on the disk: for a runtime that does nothing else on this thread.
+    /// Restores a state. This does blocking disk I/O, so the runtime must have no other work on this thread.
     ///
     /// # Errors
     /// The archive is missing, incomplete or in doubt, or the disk failed. The call can be repeated.
@@ -98,7 +98,7 @@ impl Reader {
                 tokio::time::sleep(WAIT_INTERVAL).await;
                 continue;
             }
-            // A listing is not atomic, and may have a new block without all that was written before it.
+            // A listing is not atomic, and may have a new block without all that was written before it. So list again before reporting a problem.
             if !plan.as_ref().is_ok_and(|it| it.doubts.is_empty()) && relistings.next().is_some() {
                 continue;
             }
@@ -115,7 +115,7 @@ impl Reader {
         }
     }
 
-    /// Why more datanodes may still change the outcome.
+    /// Returns why it is worth waiting for more datanodes, if they may still change the outcome.
     async fn awaited(
         &self,
         catalog: &Catalog,

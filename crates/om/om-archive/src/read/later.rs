@@ -14,9 +14,9 @@ use crate::rows;
 pub struct Coverage {
     /// The epochs whose log lacks some of the changes.
     pub incomplete: BTreeSet<u64>,
-    /// The last log index.
+    /// The last log index that the archive has.
     pub index: u64,
-    /// Whether the archive was turned off then, so that the service has gone on without it.
+    /// Whether the archive was turned off at that index, so that the service has gone on without it.
     pub is_disabled: bool,
 }
 

@@ -27,9 +27,9 @@ use crate::seal::Keys;
 pub struct Reader {
     /// The id of the service.
     pub service: String,
-    /// Its blocks.
+    /// The blocks of the service's archive.
     pub blocks: Arc<dyn Blocks>,
-    /// Its keys.
+    /// The master keys of the archive.
     pub keys: Arc<Keys>,
 }
 

@@ -16,7 +16,7 @@ use super::journal::Cursor;
 use super::{Archiver, Checkpoint, retry_pause};
 use crate::format::{Base, Extent, File, Identity, Manifest, compress};
 
-/// A file is part of the manifest if it is smaller than this fraction of a block, until such files fill half a block.
+/// A file is stored inside the manifest if it is at most 1/`INLINE_SHARE` of a block, until such files fill half a block.
 const INLINE_SHARE: usize = 16;
 /// An upload is abandoned when a piece has failed for so long, since its checkpoint holds disk space.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -33,13 +33,13 @@ struct Upload<'a> {
     bytes: u64,
 }
 
-/// Takes a checkpoint for the stream of `cursor`. `uploaded` keeps what a failed attempt has achieved.
+/// Takes a checkpoint for the stream of `cursor`. `uploaded` keeps the files of a failed attempt for the next one.
 pub(super) async fn take(
     archiver: &Archiver,
     cursor: &Cursor,
     uploaded: &mut Uploaded,
 ) -> anyhow::Result<Base> {
-    // The log after the checkpoint must not depend on a block that may be missing or corrupt.
+    // Begin a new log block: the log after the checkpoint must not depend on a block that may be missing or corrupt.
     archiver.tell_log(|shared| shared.rolls += 1);
     let (recorder, member) = (archiver.recorder.clone(), archiver.member.clone());
     let made =

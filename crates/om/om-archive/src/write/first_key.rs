@@ -8,13 +8,13 @@ use crate::catalog::Catalog;
 use crate::format::Point;
 
 pub(super) struct FirstKey {
-    /// Whether the member may have had no key before this start, and no listing has settled that yet.
+    /// Whether the member may have written without a key before this start, and no listing has shown yet whether it did.
     is_undecided: bool,
     pub unencrypted_until: Option<Point>,
 }
 
 impl FirstKey {
-    /// `cursor` is the one at the start.
+    /// `cursor` is the cursor at the start of the process.
     pub fn new(cursor: &Cursor) -> Self {
         Self { is_undecided: !cursor.is_encrypted, unencrypted_until: cursor.unencrypted_until }
     }

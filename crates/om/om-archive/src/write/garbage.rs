@@ -23,12 +23,12 @@ pub(super) struct Retention {
     cutoff_ms: u64,
     /// The histories that were abandoned after this time stay.
     abandoned_ms: u64,
-    /// What holds and protections cover.
+    /// The spans of time that holds and protections cover.
     spans: Vec<Span>,
 }
 
 impl Retention {
-    /// A member's own `window_ms` counts only if it is longer than SCM's, so that a restart with a shorter one frees nothing.
+    /// The member's own `window_ms` counts only if it is longer than SCM's, so that a restart with a shorter window frees nothing.
     pub fn new(listing: &Listing, window_ms: u64, now_ms: u64) -> Self {
         let kept = listing.kept.clone().unwrap_or_default();
         let ago = |ms| now_ms.saturating_sub(ms).max(listing.window_dropped_ms.min(now_ms));
@@ -67,23 +67,23 @@ impl Retention {
 /// What a member keeps of its own chains.
 #[derive(Default)]
 pub(super) struct Retained<'a> {
-    /// The caller adds the blocks of `bases`.
+    /// The blocks to keep. The caller adds the blocks of the checkpoints in `bases`.
     pub blocks: BTreeSet<BlockRef>,
     pub bases: Vec<&'a Base>,
-    /// Whether a checkpoint is as old as the window.
+    /// Whether one of the kept checkpoints is from before the window.
     covers_window: bool,
     /// Whether the present chain has such a checkpoint, so that no time within the window needs any other.
     is_gapless: bool,
 }
 
-/// A member whose chain was found complete.
+/// Finds the garbage of a member whose chain was found complete.
 pub(super) struct Collector<'a> {
     pub catalog: &'a Catalog,
-    /// From before the listing.
+    /// The cursor from before the listing.
     pub cursor: &'a Cursor,
     pub role: &'a Role,
     pub retention: Retention,
-    /// The heads that may reach a higher log index than the cursor, among those that this member is in charge of.
+    /// The last blocks of the chains that may reach a higher log index than the cursor, among the chains that this member is in charge of.
     pub further: BTreeSet<BlockRef>,
     pub unreadable: &'a Unreadable,
 }
@@ -148,7 +148,7 @@ impl<'a> Collector<'a> {
                     && (!retained.is_gapless
                         || self.retention.is_protected_since(block.label.time_ms))
         };
-        // Another writer's blocks go together.
+        // The blocks of another writer are freed all together, or not at all.
         let is_needed = |it: &&Block| {
             let (time_ms, retention) = (it.label.time_ms, &self.retention);
             time_ms > retention.cutoff_ms
@@ -174,7 +174,8 @@ impl<'a> Collector<'a> {
         blocks().filter(is_garbage).map(Block::extent).collect()
     }
 
-    /// For a block of another epoch, when this epoch replaced that one. A trial beside this epoch ends with its last block.
+    /// For a block of another epoch, when this epoch replaced that one. A trial restore that ran beside
+    /// this epoch counts as abandoned at its last block.
     fn abandoned_ms(&self, Block { label, .. }: &Block) -> Option<u64> {
         (label.writer.epoch != self.cursor.writer.epoch)
             .then(|| label.time_ms.max(self.role.epoch_began_ms))

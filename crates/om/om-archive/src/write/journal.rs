@@ -1,7 +1,7 @@
 //! The file in `om.db` that lets a stream continue after a restart: the cursor, and the frames that are not archived yet.
 //!
-//! It is not synced with each batch. If it does not end at the database's sequence number, as after a power cut or another
-//! program's writes, a new stream begins. A checkpoint of the database does not include it.
+//! The journal is not synced with each batch. If it does not end at the database's sequence number, as after a power cut or another
+//! program's writes, a new stream begins. A checkpoint of the database does not include the journal.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -13,7 +13,7 @@ use crate::seal::Cipher;
 
 /// An append ends with the frame that reaches this size.
 const APPEND_BYTES: usize = 2 << 20;
-/// While a block is open, the log waits so long for the next one, and tries again after the pause.
+/// How long the log waits for a new block while it has an open one. After a timeout it stays with the open block for [`ROLL_PAUSE`].
 const ROLL_TIMEOUT: Duration = Duration::from_millis(750);
 const ROLL_PAUSE: Duration = Duration::from_secs(5);
 
@@ -28,9 +28,9 @@ struct Tail {
 struct LogWriter<'a> {
     archiver: &'a Archiver,
     tail: Option<Tail>,
-    /// The requests for a new block that were served.
+    /// The number of requests for a new block that were served.
     rolls: u64,
-    /// As in the last append. A reader waits for them.
+    /// The datanodes that the log has last named. A restore waits for these datanodes.
     datanodes: Vec<String>,
     /// Whether the label of the open block is outdated.
     needs_label: bool,
@@ -81,7 +81,7 @@ pub(super) async fn run(archiver: &Archiver) {
 impl LogWriter<'_> {
     async fn step(&mut self) -> anyhow::Result<Step> {
         let (archiver, began) = (self.archiver, Instant::now());
-        // The frames come first, so that none that follows a request for a new block gets into the old one.
+        // Take the frames before reading `rolls`, so that no frame that follows a request for a new block gets into the old block.
         let (cursor, frames) = archiver.recorder.waiting(APPEND_BYTES);
         let end = frames.last().map_or(cursor.archived, |frame| frame.end);
         let (uploaded, rolls, datanodes) = {
@@ -133,7 +133,7 @@ impl LogWriter<'_> {
         Ok(if bytes < APPEND_BYTES as u64 { Step::CaughtUp } else { Step::Behind })
     }
 
-    /// The block to append to. While SCM is down, that stays the open one.
+    /// Returns the block to append to. While SCM is down, the log stays with the open block.
     async fn next_tail(&mut self, cursor: &Cursor, base: Option<Base>) -> anyhow::Result<Tail> {
         let archiver = self.archiver;
         let begin = Tail::begin(archiver, cursor, LogLabel { base, ..log_label(archiver, cursor) });

@@ -44,16 +44,16 @@ use crate::recovery_points::{Finder, RecoveryPoints};
 /// The Ozone Manager whose database is archived.
 #[async_trait]
 pub trait Member: Send + Sync {
-    /// Makes and verifies a checkpoint. Blocks on the disk.
+    /// Makes and verifies a checkpoint. This does blocking disk I/O.
     ///
     /// # Errors
     /// The disk failed, or the database is corrupt.
     fn checkpoint(&self) -> anyhow::Result<Checkpoint>;
 
-    /// Its place in the service.
+    /// The member's role in its service.
     fn role(&self) -> Role;
 
-    /// The time that has certainly come, in milliseconds since 1970, if it may be earlier than the recorder's clock shows.
+    /// A lower bound of the present time, in milliseconds since 1970. `None` if the recorder's clock serves as that bound.
     fn earliest_ms(&self) -> Option<u64> {
         None
     }
@@ -63,7 +63,7 @@ pub trait Member: Send + Sync {
         true
     }
 
-    /// Whether it knows another member as the leader.
+    /// Whether the member knows another member as the leader.
     fn is_follower(&self) -> bool;
 
     /// Asks the leader for its [`Archiver::restorable_index`]; `None` also if the request fails.
@@ -73,15 +73,15 @@ pub trait Member: Send + Sync {
 /// A member's place in its service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Role {
-    /// It has a leader and has caught up.
+    /// Whether the member has a leader and has caught up.
     pub is_ready: bool,
-    /// It leads, and there is no hold.
+    /// Whether the member leads, and there is no hold on deletions.
     pub is_current_leader: bool,
     /// The ids of all members.
     pub members: Vec<String>,
-    /// For the labels of its log.
+    /// The notes for the labels of the member's log.
     pub notes: Notes,
-    /// When a restore began its epoch, in milliseconds since 1970; 0 if that is unknown.
+    /// When a restore began the member's epoch, in milliseconds since 1970; 0 if that is unknown.
     pub epoch_began_ms: u64,
     /// The retention time that SCM has last confirmed. A change makes the member list the archive at once.
     pub retention_ms: u64,
@@ -101,7 +101,7 @@ impl Role {
 
 /// Files that do not change while this value lives.
 pub struct Checkpoint {
-    /// Each with its path below the OM's directory.
+    /// The files, each with its path below the OM's directory.
     pub files: Vec<(String, PathBuf)>,
     /// The cluster's id.
     pub cluster_id: String,
@@ -111,13 +111,13 @@ pub struct Checkpoint {
     pub guard: Box<dyn Send + Sync>,
 }
 
-/// What the operator has set.
+/// The settings of an archive.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
-    /// For an archive that is on only by default, the datanodes that it needs. It then does not begin in a smaller cluster, and
+    /// If the archive is on only by default, the number of datanodes that it needs. Such an archive does not begin in a smaller cluster, and
     /// suspends itself under an SCM that cannot serve it.
     pub optional_below: Option<usize>,
-    /// The replicas of new blocks. Those with fewer are replaced.
+    /// The number of replicas of new blocks. Blocks with fewer replicas are replaced.
     pub replicas: u32,
     /// The retention time: how far back a state can be restored.
     pub window: Duration,
@@ -134,48 +134,48 @@ pub struct Policy {
 /// The state of a member's archive.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// Whether it has not begun, since the cluster is too small.
+    /// Whether the archive has not begun, since the cluster is too small.
     pub is_dormant: bool,
-    /// Whether its chain was found complete.
+    /// Whether the member's chain was found complete.
     pub is_restorable: bool,
-    /// The age of the oldest change that it cannot restore.
+    /// The age of the oldest change that the member's chain cannot restore.
     pub lag: Duration,
     /// What the service's archive can restore.
     pub points: RecoveryPoints,
-    /// The epoch that it writes.
+    /// The epoch that the member writes.
     pub epoch: u64,
     /// For how long the blocks could not be listed.
     pub unchecked: Duration,
-    /// What it could not read at the last check.
+    /// The blocks that the member could not read at the last check.
     pub unreadable: Option<UnreadableBlocks>,
-    /// The size of its blocks on one replica, at the last check.
+    /// The size of the member's blocks on one replica, at the last check.
     pub bytes: u64,
-    /// What it has written since the start.
+    /// The bytes written since the start of the process.
     pub written_bytes: u64,
-    /// The appends to its log since the start.
+    /// The number of appends to the log since the start of the process.
     pub appends: u64,
-    /// The checkpoints since the start.
+    /// The number of checkpoints since the start of the process.
     pub checkpoints: u64,
-    /// Whether blocks of keys are freed without waiting for it.
+    /// Whether blocks of keys are freed without waiting for the archive.
     pub is_suspended: bool,
     /// The current failure.
     pub error: Option<String>,
 }
 
-/// What the log writer and the upkeep tell each other.
+/// The state that the log writer and the upkeep task share.
 #[derive(Default)]
 struct Shared {
     /// The stream whose chain was found complete.
     sound_stream: Option<u64>,
-    /// Since when there has been none.
+    /// Since when no stream has been known to be complete.
     unsound_since_ms: Option<u64>,
-    /// A checkpoint of a stream that no label names yet.
+    /// A stream, and an uploaded checkpoint of it that no label names yet.
     uploaded: Option<(u64, Base)>,
     /// Counts the requests for a new log block.
     rolls: u64,
-    /// The log is written only once SCM has named these.
+    /// The datanodes that SCM has named. The log is not written while this is empty.
     datanodes: Vec<String>,
-    /// For the labels of the log.
+    /// This field and the next are copied into the labels of the log.
     unencrypted_until: Option<Point>,
     former_service: Option<FormerService>,
     recovery_points: RecoveryPoints,
@@ -208,14 +208,14 @@ pub struct Archiver {
     recorder: Arc<Recorder>,
     member: Arc<dyn Member>,
     policy: Policy,
-    /// Also changes with the recorder's cursor.
+    /// The shared state. Its receivers are also woken when the recorder's cursor advances.
     shared: watch::Sender<Shared>,
     /// Ends the pause between two appends.
     hurry: Notify,
 }
 
 impl Archiver {
-    /// Does nothing until it [runs](Self::run).
+    /// Creates an archiver, which does nothing until it [runs](Self::run).
     pub fn new(
         reader: Reader,
         recorder: Arc<Recorder>,
@@ -233,7 +233,7 @@ impl Archiver {
         }
     }
 
-    /// Never returns; it can be dropped at any time.
+    /// Writes and maintains the archive. The future never completes, and can be dropped at any time.
     #[compile_once]
     pub async fn run(&self) {
         tokio::join!(Box::pin(log::run(self)), Box::pin(upkeep::run(self)));
@@ -259,7 +259,7 @@ impl Archiver {
         (shared.sound_stream == Some(cursor.stream)).then_some(cursor.archived.index)
     }
 
-    /// Lifts the wait for the archive until it has caught up. Returns false if it already has.
+    /// Lets deletions proceed without the archive until it has caught up. Returns false, and does nothing, if the archive is not stuck.
     pub fn suspend(&self) -> bool {
         let status = self.status();
         let is_stuck = !status.is_restorable || status.error.is_some() && !status.lag.is_zero();
@@ -301,7 +301,7 @@ impl Archiver {
         Ok(self.status_with(points))
     }
 
-    /// Does no I/O.
+    /// The status with the recovery points of the last listing. Does no I/O.
     pub fn status(&self) -> Status {
         let points = self.shared.borrow().recovery_points.clone();
         self.status_with(points)
@@ -351,7 +351,7 @@ impl Archiver {
         }
     }
 
-    /// Changes what the log writer is to write, and wakes it if that is news.
+    /// Changes the shared state, and wakes the log writer if its input has changed.
     fn tell_log(&self, change: impl FnOnce(&mut Shared)) {
         let input = |it: &Shared| (it.rolls, it.uploaded.clone(), it.datanodes.clone());
         self.shared.send_modify(|shared| {

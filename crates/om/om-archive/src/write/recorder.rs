@@ -33,23 +33,23 @@ pub struct Schema {
 
 /// A database that was just opened, and not written to yet.
 pub struct Opened<'a> {
-    /// Its directory.
+    /// The database's directory.
     pub path: &'a Path,
-    /// Whose it is.
+    /// The member that owns the database.
     pub writer: Identity,
-    /// The number of edits that were ever written to it.
+    /// The number of edits that were ever written to the database.
     pub sequence: u64,
-    /// Its last applied log index.
+    /// The last applied log index.
     pub index: u64,
 }
 
-/// Sees every write to the database.
+/// Observes every write to the database, and queues it as a frame.
 pub struct Recorder {
     schema: Schema,
-    /// Beyond this, the frames are dropped and a new stream begins.
+    /// If the waiting frames exceed this size, they are dropped and a new stream begins.
     queue_bytes_max: usize,
     pub(super) clock: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// Held during a write, and so during disk I/O. Async code never takes it.
+    /// This lock is held during a write, and so during disk I/O. Async code never takes it.
     disk: Mutex<Disk>,
     queue: Mutex<Queue>,
     /// Notified when there is something to append.
@@ -70,7 +70,7 @@ struct Disk {
 struct Queue {
     cursor: Cursor,
     frames: VecDeque<Frame>,
-    /// When each of them was recorded. Its own time follows the wall clock, which may jump.
+    /// When each frame was recorded. The time inside a frame follows the wall clock, which may jump.
     recorded: VecDeque<Instant>,
     bytes: usize,
 }
@@ -130,11 +130,11 @@ impl Recorder {
         Self { schema, queue_bytes_max, clock, disk, queue, work, has_obsolete_files }
     }
 
-    /// Continues the stream of a database if its journal has every batch, and otherwise begins one. Blocks on the disk.
+    /// Continues the stream of a database if its journal has every batch, and otherwise begins a new stream. Does blocking I/O.
     pub fn attach(&self, opened: Opened<'_>) {
         let mut disk = self.disk.lock();
         let (journal, mut records) = Journal::open(opened.path);
-        // The process may have ended between the journal and the database.
+        // The process may have ended after it wrote a batch to the journal, but before it wrote the batch to the database.
         let unwritten = records.pop_if(|last| last.sequence > opened.sequence);
         let is_whole = records.last().is_some_and(|last| last.sequence == opened.sequence);
         let mut queue = Queue::default();
@@ -159,7 +159,7 @@ impl Recorder {
         self.work.notify_one();
     }
 
-    /// Begins a new stream, because files that belong to the database have changed. Blocks on the disk.
+    /// Begins a new stream, because files that belong to the database have changed. Does blocking I/O.
     pub fn interrupt(&self, reason: &str) {
         self.begin_stream(&mut self.disk.lock(), reason);
     }
@@ -171,7 +171,7 @@ impl Recorder {
         queue.end().time_ms.max(base_ms) > (self.clock)().saturating_add(SETBACK_MS_MAX)
     }
 
-    /// Begins a stream at the present time, because the times within one never decrease. Blocks on the disk.
+    /// Begins a new stream at the present time, because the times within a stream must never decrease. Does blocking I/O.
     pub(super) fn rewind(&self) {
         tracing::warn!("the clock was ahead, so the archive begins a new stream with a checkpoint");
         let (mut disk, mut queue) = (self.disk.lock(), self.queue.lock());
@@ -186,7 +186,7 @@ impl Recorder {
         self.has_obsolete_files.store(true, Ordering::Relaxed);
     }
 
-    /// Writes the cursor to the journal. Blocks on the disk.
+    /// Writes the cursor to the journal. Does blocking I/O.
     pub fn save(&self) {
         self.journal(&mut self.disk.lock(), 0, None);
     }
@@ -236,7 +236,7 @@ impl Recorder {
         }
     }
 
-    /// The state after every write that has begun, with the present time. Blocks on the disk.
+    /// Waits for the write in progress, and returns the state after it, with the present time. Blocks while that write does I/O.
     pub(super) fn settled(&self) -> Point {
         let _disk = self.disk.lock();
         let end = self.queue.lock().end();

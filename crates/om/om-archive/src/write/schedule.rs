@@ -30,7 +30,7 @@ const DEFERRED_BYTES_MAX: usize = 1 << 20;
 /// Returns when the next append is due. The last one began at `appended`.
 pub(super) async fn until_due(archiver: &Archiver, appended: Instant) {
     let oldest = next_frame(archiver, None).await;
-    // The append is due whether the confirmations end or the time does.
+    // The append is due when the leader stops confirming, and at the latest after `DEFERRAL_MAX`.
     let _ = timeout_at(oldest + DEFERRAL_MAX, while_confirmed(archiver)).await;
     sleep_until(appended + INTERVAL / 2).await;
     if archiver.recorder.waiting_bytes() < BUSY_BYTES {
@@ -38,7 +38,7 @@ pub(super) async fn until_due(archiver: &Archiver, appended: Instant) {
     }
 }
 
-/// Returns when a frame cannot be left to the leader.
+/// Returns once this member must append a frame itself, because it cannot rely on the leader's archive.
 async fn while_confirmed(archiver: &Archiver) {
     let (member, recorder, mut confirmed) = (&archiver.member, &archiver.recorder, None);
     loop {

@@ -9,16 +9,17 @@ use tokio::time::Instant;
 
 use crate::format::BlockRef;
 
-/// The operator has at least so long to notice the finding, also with a shorter window. It begins again at each start.
+/// An unreadable block is kept at least this long, even with a shorter window, so that the operator can
+/// notice it. The period begins again at each start.
 const GRACE_PERIOD: Duration = Duration::from_secs(86_400);
 
 /// The blocks of a member's archive that it cannot read, and keeps.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct UnreadableBlocks {
-    /// Their number.
+    /// The number of blocks.
     pub count: u64,
-    /// Why the first of them cannot be read.
+    /// Why the first block cannot be read.
     pub cause: String,
 }
 
@@ -27,7 +28,7 @@ pub struct UnreadableBlocks {
 pub(super) struct Unreadable(BTreeMap<BlockRef, Instant>);
 
 impl Unreadable {
-    /// Takes the blocks that are unreadable now, with the causes. Returns the finding, which leaves out the needless ones.
+    /// Replaces the set of unreadable blocks by those in `causes`. Returns the finding for the operator, which leaves out needless blocks.
     pub fn update(
         &mut self,
         mut causes: BTreeMap<BlockRef, String>,

@@ -20,9 +20,9 @@ use crate::format::{Base, BlockRef, Extent};
 use crate::recovery_points::Finder;
 
 const TICK: Duration = Duration::from_millis(500);
-/// Listings take at most this fraction of the time.
+/// Listings take at most 1/`LISTING_SHARE` of the time.
 const LISTING_SHARE: u32 = 20;
-/// Changes are in a checkpoint after this time at the latest, so that the log with erased secrets goes.
+/// A change is in a checkpoint after this time at the latest, so that log blocks with erased secrets are freed.
 const CHECKPOINT_AGE_MAX_MS: u64 = 7 * 86_400_000;
 /// A deletion that has had no effect for so long is repeated: SCM may have lost its queue.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(86_400);
@@ -39,13 +39,14 @@ struct Upkeep<'a> {
     uploaded: Uploaded,
     deleted: BTreeMap<BlockRef, Instant>,
     incomplete_since: Option<Instant>,
-    /// The checkpoint that the journal named at the start. The disk may have been rolled back since.
+    /// The checkpoint that the journal named at the start, until the chain is found complete. The
+    /// journal may be outdated, if the disk was rolled back.
     inherited: Option<Base>,
-    /// The same, also after it was found complete.
+    /// The checkpoint that the journal named at the start. Unlike `inherited`, this is never cleared.
     at_start: Option<Base>,
     /// The last time at which a later epoch was seen writing.
     rival_ms: u64,
-    /// The attempts at a checkpoint since a new one was last found complete, and that one.
+    /// The number of attempts at a checkpoint since `sound_base`, the last new checkpoint that was found complete.
     fruitless: u32,
     sound_base: Option<Base>,
     /// How long the last listing took.
@@ -56,7 +57,7 @@ pub(super) async fn run(archiver: &Archiver) {
     tokio::join!(Upkeep::new(archiver).run(), observe(archiver));
 }
 
-/// Keeps the shared state true, also during a long upload.
+/// Keeps the role and the suspension in the shared state up to date, and logs failures, also during a long upload.
 async fn observe(archiver: &Archiver) {
     let mut logged = Instant::now();
     loop {
@@ -164,12 +165,12 @@ impl<'a> Upkeep<'a> {
         })
     }
 
-    /// Returns whether the next round is due at once.
+    /// Lists and checks the archive, frees garbage, and takes a checkpoint if one is due. Returns whether the next round is due at once.
     async fn round(&mut self, cursor: &Cursor, role: &Role) -> anyhow::Result<bool> {
         let (archiver, began) = (self.archiver, Instant::now());
         let mut catalog = self.list().await?;
         self.listing = began.elapsed();
-        // This follows the listing, because the old stream goes on without SCM, and a new one could not begin.
+        // Rewind only after a listing has succeeded: without SCM, the old stream can go on, but a new one could not begin.
         if self.needs_rewind() {
             let recorder = archiver.recorder.clone();
             tasks::spawn_blocking(move || recorder.rewind()).await?;
@@ -220,7 +221,7 @@ impl<'a> Upkeep<'a> {
                 }
             }
             Err(error) if cursor.base.is_some() => {
-                // Datanodes that restart bring their blocks back.
+                // Wait before taking a new checkpoint, since datanodes that restart bring their blocks back.
                 let incomplete_for = self.incomplete_since.get_or_insert(began).elapsed();
                 if !catalog.listing.unlisted.is_empty()
                     && incomplete_for < archiver.policy.check_interval
@@ -231,7 +232,7 @@ impl<'a> Upkeep<'a> {
             }
             Err(_) => {}
         }
-        // A checkpoint flushes the database, which is not worth it while nothing can be written.
+        // Test that a block can be allocated. A checkpoint flushes the database, which is not worth it while nothing can be written.
         archiver.reader.blocks.create(false).await?;
         sleep(
             (TICK * (2_u32.saturating_pow(self.fruitless) - 1)).min(archiver.policy.check_interval),
@@ -260,7 +261,8 @@ impl<'a> Upkeep<'a> {
         listed
     }
 
-    /// Without any block of an archive, there is no state whose blocks must be kept.
+    /// Whether an optional archive stays off for lack of datanodes. That requires that it has no block yet, since then no archived state
+    /// needs deleted blocks to be kept.
     async fn stays_dormant(&self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<bool> {
         let (archiver, listing) = (self.archiver, &catalog.listing);
         let is_dormant =
@@ -340,7 +342,7 @@ impl<'a> Upkeep<'a> {
         let corrupt =
             self.heads.iter().filter_map(|(head, it)| Some((head.block, it.clone().err()?)));
         let all = rejected.chain(unknown).chain(corrupt);
-        // After a key rotation, the blocks that an earlier process has freed stay until their container closes.
+        // Blocks that an earlier process has freed stay until their container closes. After a key rotation they are unreadable, but needless.
         let retention = self.retention(catalog);
         let replaced = self.at_start.as_ref().filter(|base| {
             catalog.has_all(&base.manifest) && retention.is_expired(base.until.time_ms)
@@ -451,7 +453,7 @@ impl<'a> Upkeep<'a> {
         own: &Chain<'c>,
     ) -> anyhow::Result<()> {
         let (archiver, retention) = (self.archiver, self.retention(catalog));
-        // What refers to a block of an earlier state may be in the container that was not listed.
+        // A block of an earlier state may look unreferenced only because the block that refers to it is in a container that was not listed.
         if retention.is_on_hold()
             || retention.keeps_the_past() && !catalog.listing.unlisted.is_empty()
         {
@@ -474,7 +476,7 @@ impl<'a> Upkeep<'a> {
         retained.blocks.extend(self.uploaded.values().flatten().map(|it| it.block));
         let mut garbage = collector.garbage(&retained);
         garbage.retain(|it| !self.deleted.contains_key(&it.block));
-        // The blocks of a stream that has begun meanwhile are in no chain that was kept.
+        // Free nothing if a new stream has begun meanwhile: its blocks are in none of the retained chains.
         if garbage.is_empty()
             || archiver.recorder.cursor().stream != cursor.stream
             || archiver.member.role() != *role

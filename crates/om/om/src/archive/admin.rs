@@ -1,4 +1,4 @@
-//! The requests of administrators about the archive.
+//! Serves the requests of administrators about the archive.
 
 use anyhow::{Context, bail, ensure};
 use om_archive::{Archiver, Blocks, Extent, StreamSummary};
@@ -55,7 +55,7 @@ impl Archive {
     }
 
     async fn list_points(&self, response: &mut Response) -> anyhow::Result<()> {
-        // The command may just have begun a hold, or given up states.
+        // Refresh the state from SCM first, since the administrator's command may just have begun a hold, or given up states.
         self.member.history.announce_now().await?;
         self.member.history.state_window().await?;
         let epoch = self.member.history.epoch()?.number;
@@ -64,7 +64,7 @@ impl Archive {
             response.kept_since_ms = status.points.labelled_since_ms(now_ms);
             response.summary = self.offer(&status).to_string();
             let histories = status.points.histories(now_ms);
-            // A release must not take a history that it cannot see for absent.
+            // Fail if an earlier history may be hidden, so that a release does not mistake it for absent.
             if let Some(hidden) = status.points.hidden_before(epoch)
                 && self.member.history.awaits_release()
                 && !histories.iter().any(|it| self.is_abandoned(it))
@@ -75,7 +75,7 @@ impl Archive {
         } else {
             response.summary = self.absence().unwrap_or_default().summary();
             match self.reader.recovery_points(self.now_ms()).await {
-                // A service that wants no archive does not depend on finding the rest of one.
+                // A service whose archive is turned off must not fail because the remains of an archive cannot be listed.
                 Err(_) if self.member.settings.archive.is_decided => Vec::new(),
                 found => found?,
             }
@@ -96,8 +96,8 @@ impl Archive {
         Ok(())
     }
 
-    /// The histories that have gone on under a later leader than their survivor knew, even if that had a longer log. Only a
-    /// release depends on them, so their logs are read only during a hold.
+    /// The epochs whose history went on under a later leader than the recovered survivor knew, even if the survivor's log was longer. Only a
+    /// release depends on these epochs, so their logs are read only during a hold.
     async fn overtaking_epochs(&self, histories: &[om_archive::History]) -> Vec<u64> {
         let (history, mut epochs) = (&self.member.history, Vec::new());
         let survivors =

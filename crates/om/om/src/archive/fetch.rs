@@ -34,9 +34,9 @@ use crate::{database, users};
 const FOLDER: &str = "om.db.from-archive";
 /// A new SCM has no secret key before it leads.
 const SECRET_KEY_WAIT: Duration = Duration::from_secs(30);
-/// RocksDB's cache and each write buffer. A replay reads no row, and its memory must not follow the size of the namespace.
+/// The size of RocksDB's cache and of each write buffer. A replay reads no row, and its memory must not grow with the namespace.
 const BUFFER_BYTES: usize = 8 << 20;
-/// The time for a download, and for the operator to start the restored OM.
+/// The extension of the retention time that allows for a download, and for the operator to start the restored OM.
 const WINDOW_EXTENSION_MS: u64 = 7 * 86_400_000;
 
 /// What to fetch from the archive.
@@ -47,37 +47,37 @@ pub struct ArchiveQuery {
     pub cluster_id: Option<String>,
     /// The OM service, if it is not the configured one.
     pub service: Option<String>,
-    /// Takes the cluster's only archive if the configured service has none.
+    /// Whether to use the cluster's only archive if the configured service has none.
     pub accepts_any_service: bool,
-    /// The last state up to this time, in milliseconds since 1970.
+    /// Selects the last state up to this time, in milliseconds since 1970.
     pub at_ms: Option<u64>,
-    /// Only a state of this epoch.
+    /// Restricts the choice to this epoch.
     pub epoch: Option<u64>,
-    /// Only a state of this stream.
+    /// Restricts the choice to this stream.
     pub stream: Option<u64>,
-    /// Goes on although the archive may be incomplete.
+    /// Whether to go on although the archive may be incomplete.
     pub force: bool,
     /// How long to wait for datanodes to register.
     pub patience: Duration,
     /// Where to download, if not beside `om.db`.
     pub directory: Option<PathBuf>,
-    /// Tells a rebuilt SCM which containers the archive has, so that the members which join next write one too.
+    /// Whether to tell a rebuilt SCM which containers belong to the archive, so that the members which join next write an archive too.
     pub describes_containers: bool,
-    /// The state will replace that of the stopped service, so SCM must keep its blocks until then.
+    /// Whether SCM must hold deletions, because the state will replace that of the stopped service and needs its blocks until then.
     pub holds_deletions: bool,
-    /// Only chooses the state.
+    /// Whether to only choose the state, without downloading it.
     pub is_dry_run: bool,
 }
 
 /// A state from the archive, on this machine. Its downloads stay for another attempt until it is [removed](Self::remove).
 pub struct Archived {
     pub(crate) fetched: Fetched,
-    /// With its lock.
+    /// The download directory and its lock; `None` in a dry run.
     folder: Option<(PathBuf, File)>,
 }
 
 impl Archived {
-    /// Downloads and verifies a state. Blocks on the disk: for a runtime that does nothing else on this thread.
+    /// Downloads and verifies a state. This does blocking disk I/O, so the runtime must have no other work on this thread.
     ///
     /// # Errors
     /// The archive is missing, incomplete or forged; or SCM or the disk failed.
@@ -86,7 +86,7 @@ impl Archived {
         query: &'a ArchiveQuery,
         report: &'a dyn Fn(Progress<'_>),
     ) -> LocalBoxFuture<'a, anyhow::Result<Self>> {
-        // Boxed, so that it is compiled here and not in its unoptimized caller.
+        // The future is boxed so that it is compiled in this crate, and not in its unoptimized caller.
         Box::pin(fetch(conf, query, report))
     }
 
@@ -199,7 +199,7 @@ async fn fetch(
     };
     let wanted = || Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
     if query.holds_deletions && at_ms.is_some() && !query.is_dry_run {
-        // A time that is rejected must leave no hold.
+        // Check the time with a dry run first, so that a rejected time leaves no hold behind.
         reader.fetch(&wanted(), &Target { directory: None, ..target }).await?;
         hold_deletions(&scm, &reader.service).await.context("failed to hold the deletions")?;
     }
@@ -238,7 +238,7 @@ fn lock(folder: &Path) -> anyhow::Result<File> {
     lock_private_directory(folder, "lock")?.context("another command is downloading the archive")
 }
 
-/// Also returns the task that keeps the key for tokens current.
+/// Connects to SCM. In a secure cluster, also returns the task that keeps the secret key for tokens up to date.
 async fn connect(
     conf: &Configuration,
     settings: &Settings,

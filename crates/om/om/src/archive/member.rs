@@ -20,7 +20,7 @@ use crate::tables::Tables;
 use crate::upgrade::Upgrade;
 use crate::{database, init, snapshots};
 
-/// The compressed changes that may wait for the datanodes, in memory and in the journal: about a million keys.
+/// The maximum size of the compressed changes that wait for the datanodes, in memory and in the journal: about a million keys.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 
 /// Records the writes to whichever `om.db` is open.
@@ -45,7 +45,7 @@ impl Recording {
         })
     }
 
-    /// Must precede the first write to `store`.
+    /// Starts to record the writes to `store`. Call this before the first write.
     pub fn attach(&self, store: &mut RocksStore) -> Result<(), DbError> {
         let epoch = epoch::read(store, &self.service)?;
         if epoch.cause() != Cause::Inspection {
@@ -65,7 +65,8 @@ impl Recording {
     }
 }
 
-/// A restore derives the usage tables again. The retry cache is archived, since clients wait through a rebuild.
+/// Whether a row is archived. The usage tables are not, since a restore derives them again. The retry
+/// cache is, since clients keep retrying through a rebuild.
 fn is_archived(table: &str, key: &[u8]) -> bool {
     !usage::is_derived(table, key)
 }
@@ -107,7 +108,7 @@ impl om_archive::Member for OwnMember {
         self.tables.checkpoints.while_unchanged(|| {
             keep_files(&self.tables.directory, snapshots::FOLDER, copy.path(), &mut files)
         })?;
-        // A corrupt file must not replace the last good checkpoint.
+        // Verify the checkpoint, so that a corrupt file does not replace the last good one.
         database::look(copy.path())?.verify()?;
         Ok(Checkpoint {
             files,

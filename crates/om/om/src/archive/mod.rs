@@ -52,13 +52,13 @@ use tokens::ArchiveTokens;
 
 /// How long a round of deletions waits for the archive.
 const DELETION_WAIT: Duration = Duration::from_secs(10);
-/// How long the end of the process does.
+/// How long a stopping process waits for the archive.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 /// The pause before a disabled archive is marked again after a failure.
 const MARK_PAUSE: Duration = Duration::from_secs(2);
 /// How often the leader checks whether a disabled archive has expired, unless an administrator has given up states.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
-/// How often a member with such work checks whether it leads.
+/// How often a member that has work for the leader checks whether it leads.
 const LEADER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The archive of this OM's service. It can be examined even if this OM does not write to it.
@@ -67,7 +67,7 @@ pub(crate) struct Archive {
     reader: Reader,
     member: Arc<OwnMember>,
     archiver: Option<Archiver>,
-    /// Keeps the mark of a disabled archive from being written after the archive was deleted.
+    /// This lock keeps the mark of a disabled archive from being written after the archive was deleted.
     marking: tokio::sync::Mutex<()>,
 }
 
@@ -136,7 +136,7 @@ impl Archive {
         };
         let stopping = async {
             stop.cancelled().await;
-            // What is left stays in the journal.
+            // Changes that are not archived in time stay in the journal.
             if archiver.status().is_restorable {
                 drop(self.catch_up(archiver, EXIT_WAIT).await);
             }
@@ -169,7 +169,7 @@ impl Archive {
         Ok(has_retention)
     }
 
-    /// Ends the retention time that SCM has under the service's former id, once it has the present one.
+    /// Ends the retention time that SCM has under the service's former id, once SCM has a retention time under the present id.
     async fn retire_former_service(&self, archiver: &Archiver) {
         let (former, history) = (archiver.former_service().await, &self.member.history);
         loop {

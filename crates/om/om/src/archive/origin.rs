@@ -7,15 +7,15 @@ use om_core::{Applied, tables};
 use ozone_db::{Batch, DbError, Store};
 
 const TABLE: &str = tables::ALL[tables::META_SLOT];
-/// Its value is `TIME START..END START..END ... INDEX@TERM ...`, the latest restore first.
+/// The row's key. The value is `TIME START..END START..END ... INDEX@TERM ...`, the latest restore first.
 const KEY: &[u8] = b"#EPOCH-ORIGIN";
-/// Earlier restores are forgotten.
+/// The number of restores that the row remembers.
 const RESTORES_MAX: usize = 100;
 
 /// The beginning of an epoch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
-    /// In milliseconds since 1970; 0 in the first epoch, and after a restore by an earlier release.
+    /// When the epoch began, in milliseconds since 1970; 0 in the first epoch, and after a restore by an earlier release.
     pub began_ms: u64,
     /// For each restore, the log indexes between the restored state and the new epoch.
     skipped: Vec<Range<u64>>,
