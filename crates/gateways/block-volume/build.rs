@@ -1,4 +1,4 @@
-//! Generates the stored messages of a disk.
+//! Generates the protobuf messages that a disk stores in its keys and in its journal.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     proto_build::Schemas {

@@ -1,4 +1,4 @@
-//! Writes that are gathered for one log key. A later write replaces an earlier one in the same batch.
+//! A batch: the writes and trims that are gathered for one log key. A later change replaces an earlier one in the same batch.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use rangemap::RangeMap;
 
 use crate::format::{Event, Record, RecordExtent};
 
-/// A batch is sealed when it has taken this many bytes, or requests.
+/// A batch is sealed when it holds this many bytes, or [`REQUESTS_MAX`] requests.
 pub const BYTES_MAX: usize = 4 << 20;
 const REQUESTS_MAX: usize = 8_192;
 
@@ -18,7 +18,7 @@ pub enum Content {
     Data(usize),
 }
 
-/// What a client does to a range that is not empty.
+/// A client's write or trim. Its range is never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     Write(u64, Bytes),
@@ -35,7 +35,7 @@ impl Change {
 }
 
 struct Buffer {
-    /// On the disk.
+    /// The offset of the data on the disk.
     offset: u64,
     data: Bytes,
     /// See [`RecordExtent::age`].
@@ -46,9 +46,9 @@ struct Buffer {
 pub struct Batch {
     pub extents: RangeMap<u64, Content>,
     pub event: Option<Event>,
-    /// The bytes of committed data that its clients have overwritten.
+    /// The bytes of committed data that clients overwrite with this batch.
     pub overwritten_bytes: u64,
-    /// The bytes that its clients have written. The others come from compaction.
+    /// The bytes that clients have written to this batch. The rest of its bytes come from compaction.
     pub written_bytes: u64,
     buffers: Vec<Buffer>,
     bytes: usize,
@@ -64,7 +64,7 @@ impl Batch {
         self.bytes >= BYTES_MAX || self.requests >= REQUESTS_MAX
     }
 
-    /// The size of its buffers, including what later writes have replaced.
+    /// The size of the batch's buffers, including data that later writes have replaced.
     pub fn bytes(&self) -> u64 {
         self.bytes as u64
     }
@@ -76,7 +76,7 @@ impl Batch {
         self.add_with_age(change, 0);
     }
 
-    /// For data that compaction moves; see [`RecordExtent::age`].
+    /// Adds a change with an age, which is 0 except for data that compaction moves; see [`RecordExtent::age`].
     pub fn add_with_age(&mut self, change: Change, age: u64) {
         let range = change.range();
         self.requests += 1;
@@ -88,13 +88,13 @@ impl Batch {
         self.buffers.push(Buffer { offset, data, age });
     }
 
-    /// The bytes of a buffer at a range of the disk.
+    /// Returns the bytes of a buffer that belong to `range`, which is given in disk offsets.
     pub fn slice(&self, buffer: usize, range: &Range<u64>) -> Bytes {
         let Buffer { offset, data, .. } = &self.buffers[buffer];
         data.slice((range.start - offset) as usize..(range.end - offset) as usize)
     }
 
-    /// Its record without the writer's numbers, and the data that follow it.
+    /// Returns the batch's log record, and the data that follow it in the key. The caller fills in the writer and the sequence numbers.
     pub fn to_record(&self) -> (Record, Vec<Bytes>) {
         let (mut extents, mut data) = (Vec::<RecordExtent>::new(), Vec::new());
         for (range, content) in self.extents.iter() {

@@ -27,52 +27,52 @@ use crate::pins::{self, Pinned, SNAPSHOTS};
 use crate::store::{Condition, Store};
 use crate::{DISK_BYTES_MAX, SECTOR_BYTES, Token, control, replay};
 
-/// Small requests that a command has in flight.
+/// The number of small requests that a command has in flight.
 const LOOKUPS_IN_FLIGHT: usize = 32;
-/// The same for whole log keys.
+/// The number of transfers of whole log keys that a command has in flight.
 const TRANSFERS_IN_FLIGHT: usize = 8;
 
-/// A disk at a glance. Times are in milliseconds since 1970.
+/// The summary of a disk. Times are in milliseconds since 1970.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiskInfo {
-    /// Its name in the bucket.
+    /// The name of the disk in its bucket.
     pub name: String,
-    /// In bytes.
+    /// The size of the disk, in bytes.
     pub size: u64,
-    /// The bytes that are not holes, with those that it shares with its parent.
+    /// The bytes that are not holes, including data that a clone shares with its parent.
     pub allocated_bytes: u64,
-    /// The bytes of its own log and checkpoints in one replica, with those that only snapshots and clones need.
+    /// The bytes of the disk's own log and checkpoints in one replica, including data that only snapshots and clones need.
     pub stored_bytes: u64,
-    /// The entries of its extent map.
+    /// The number of entries in the extent map.
     pub extents: u64,
-    /// When it was created.
+    /// When the disk was created.
     pub creation_time: i64,
-    /// A connected client has written to it, or its server failed meanwhile.
+    /// Whether a connected client has written to the disk, or its server failed while one was connected.
     pub is_in_use: bool,
-    /// A token from [`Disks::attach`] is valid.
+    /// Whether a token from [`Disks::attach`] is valid.
     pub is_attached: bool,
-    /// The disk that it was cloned from, until it is flattened.
+    /// The disk that this one was cloned from. `None` if it is not a clone, or has been flattened.
     pub parent: Option<String>,
-    /// Oldest first.
+    /// The snapshots of the disk, oldest first.
     pub snapshots: Vec<SnapshotInfo>,
-    /// The disks that were cloned from it.
+    /// The disks that were cloned from this one.
     pub clones: Vec<String>,
 }
 
-/// A snapshot at a glance.
+/// The summary of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SnapshotInfo {
-    /// The part of its name behind the `@`.
+    /// The name of the snapshot, without `DISK@`.
     pub name: String,
-    /// The size of the disk at the time, in bytes.
+    /// The size of the disk when the snapshot was taken, in bytes.
     pub size: u64,
-    /// In milliseconds since 1970.
+    /// When the snapshot was taken, in milliseconds since 1970.
     pub creation_time: i64,
 }
 
-/// The disks of one bucket. Every method fails as the store does, and with [`DiskError::NotFound`].
+/// The disks of one bucket. Any method can fail with an error of the store, or with [`DiskError::NotFound`].
 pub struct Disks {
     store: Arc<dyn Store>,
 }
@@ -97,7 +97,7 @@ async fn read_snapshot(directory: &Directory, snapshot: &str) -> Result<Pinned> 
         .ok_or_else(|| DiskError::NotFound(format!("snapshot {}@{snapshot}", directory.name)))
 }
 
-/// Replaces the name of a key by that of the disk or snapshot.
+/// Makes an `AlreadyExists` error name the disk or snapshot `what`, instead of the key behind it.
 fn exists(what: String) -> impl FnOnce(DiskError) -> DiskError {
     |error| match error {
         DiskError::AlreadyExists(_) => DiskError::AlreadyExists(what),
@@ -112,12 +112,12 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Differs from that of any other disk or snapshot that has had the name.
+    /// The unique id, which differs from that of any other disk or snapshot that has had the same name.
     pub fn id(&self) -> &str {
         self.snapshot.as_ref().map_or(&self.directory.header.id, |snapshot| &snapshot.id)
     }
 
-    /// Its size in bytes, and whether it would be opened read-only.
+    /// Returns the size in bytes, and whether the volume would be opened read-only.
     ///
     /// # Errors
     /// The token is not valid, or the disk cannot be loaded.
@@ -133,7 +133,7 @@ impl Volume {
         ))
     }
 
-    /// Opens it, with the writes that an earlier process has left in the journal.
+    /// Opens the volume, and recovers the writes that an earlier process has left in the journal.
     ///
     /// # Errors
     /// As [`Self::describe`], or writes that were acknowledged to the holder of the token may be missing here.
@@ -146,7 +146,7 @@ impl Volume {
 }
 
 impl Disks {
-    /// Over the keys of a bucket.
+    /// Manages the disks in `store`.
     pub fn new(store: Arc<dyn Store>) -> Self {
         Self { store }
     }
@@ -197,7 +197,7 @@ impl Disks {
         Ok(Volume { directory, snapshot })
     }
 
-    /// The disks whose headers can be read, and whether these are all.
+    /// Returns the disks whose headers can be read, and whether that is true of all disks.
     async fn scan(&self) -> Result<(Vec<Directory>, bool)> {
         let names = self
             .store
@@ -220,7 +220,7 @@ impl Disks {
         Ok((disks, is_complete))
     }
 
-    /// The name that a disk has now; its first one if it is not found.
+    /// Returns the current name of a disk that may have been renamed, or its first name if it is not found.
     async fn current_name(&self, disk: &Directory) -> Result<String> {
         if Directory::find(&self.store, disk.home()).await.is_ok_and(|it| it.path == disk.path) {
             return Ok(disk.home().to_owned());
@@ -234,7 +234,7 @@ impl Disks {
         pins::names(&Directory::find(&self.store, name).await?, SNAPSHOTS).await
     }
 
-    /// Describes a disk. It does not disturb a writer.
+    /// Describes a disk, without disturbing its writer.
     pub async fn info(&self, name: &str) -> Result<DiskInfo> {
         let directory = Directory::find(&self.store, name).await?;
         let (key, image) = (control::read(&directory).await?, replay::load(&directory).await?);
@@ -269,7 +269,7 @@ impl Disks {
         })
     }
 
-    /// Takes a snapshot, also of a disk that is in use. It has every write that was flushed before this call.
+    /// Takes a snapshot, also of a disk that is in use. The snapshot contains every write that was flushed before this call.
     pub async fn snapshot(&self, name: &str, snapshot: &str) -> Result<()> {
         self.take_snapshot(name, snapshot, None).await
     }
@@ -293,7 +293,8 @@ impl Disks {
     }
 }
 
-/// Completes a disk that has only its header. A quota that has admitted that must not leave the disk incomplete.
+/// Completes a disk that has only its header. These keys may use the quota's reserve, so a quota that has admitted the header does not
+/// leave the disk incomplete.
 async fn initialize(directory: &Directory, checkpoint: Checkpoint) -> Result<()> {
     control::put(directory, &Control::default(), Condition::Absent).await?;
     put_checkpoint(directory, &checkpoint).await

@@ -1,6 +1,6 @@
 //! The control key, which decides who may write a disk.
 //!
-//! It changes only by compare-and-swap. It is empty and has its content in its note, so it needs neither datanodes nor free space.
+//! The key changes only by compare-and-swap. It has no data and keeps its content in its note, so it needs neither datanodes nor free space.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ use crate::format::{self, Control};
 use crate::layout::{Directory, PROPERTIES, sequence_of};
 use crate::store::{Condition, Put};
 
-/// Names one attachment of a disk. It fences the machines of earlier attachments, and is no secret.
+/// The identifier of one attachment of a disk. It fences the machines of earlier attachments, and is not a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Token(pub(crate) u64);
 
@@ -43,7 +43,7 @@ pub struct ControlKey {
     pub control: Control,
     /// `None` if the key does not exist.
     pub generation: Option<u64>,
-    /// It has no note: the disk has data format 4, or is a copy. Only the log then shows whether it is in use.
+    /// Whether the key has no note, because the disk has data format 4 or is a copy. Only the log then shows whether the disk is in use.
     pub is_blank: bool,
 }
 
@@ -68,7 +68,7 @@ async fn read_properties(directory: &Directory) -> Result<Control> {
         .map_or(Ok(Control::default()), |it| format::decode(&key, &it.data))
 }
 
-/// Repeats in a key of its own what the log does not show, since a copy of the control key lacks the note.
+/// Repeats `size` and `is_flat` in an ordinary key. The log does not show them, and a copy of the control key lacks its note.
 pub async fn put_properties(
     directory: &Directory,
     Control { size, is_flat, .. }: Control,
@@ -86,7 +86,7 @@ pub async fn put(directory: &Directory, control: &Control, condition: Condition)
         .await
 }
 
-/// Stores what `change` makes of the current content, and returns that.
+/// Applies `change` to the control key by compare-and-swap, retrying on conflicts, and returns the new content.
 pub async fn update(
     directory: &Directory,
     mut change: impl FnMut(ControlKey) -> Result<Control>,
@@ -117,7 +117,7 @@ impl Control {
     }
 }
 
-/// Withdraws the claim of a server that has stored all that it has acknowledged. If it is alive, it renews the claim with its next poll.
+/// Marks the disk as unused if its server has stored every write that it has acknowledged. A live server renews its claim with its next poll.
 pub async fn withdraw_claim(directory: &Directory, token: Token) -> Result<Control> {
     let withdraw = |key: ControlKey| {
         key.check_token(&directory.name, token)?;
@@ -141,7 +141,7 @@ impl ControlKey {
         )))
     }
 
-    /// The content, if it names this writer.
+    /// Returns the content of the key, or fails with `Fenced` if it names another writer.
     pub fn of_writer(&self, writer: u64) -> Result<Control> {
         if self.control.writer == writer { Ok(self.control) } else { Err(DiskError::Fenced) }
     }

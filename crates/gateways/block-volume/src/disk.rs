@@ -34,7 +34,7 @@ pub(crate) use session::{CLAIM_TIMEOUT, POLL_INTERVAL};
 
 /// A large write is split at multiples of this, so that no sector is in two batches.
 const PIECE_BYTES: u64 = journal::ENTRY_DATA_BYTES_MAX;
-/// Extents and holes that one call of [`Disk::allocation`] looks at.
+/// The most extents and holes that one call of [`Disk::allocation`] examines.
 const ALLOCATION_STEPS_MAX: usize = 16_384;
 /// Data count as lost if no replica responds for this long while the cluster serves other keys.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -43,15 +43,15 @@ const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct OpenOptions {
-    /// Without it, a disk that was ever attached is read-only.
+    /// The token of the attachment. Without one, a disk that was ever attached is read-only.
     pub token: Option<Token>,
-    /// Without it, every write is [`Durability::NeedsFlush`].
+    /// The file for the journal. Without one, every write is [`Durability::NeedsFlush`].
     pub journal: Option<JournalFile>,
-    /// The budget that its pending writes and its journal share with other disks.
+    /// The memory budget for pending writes and the journal, which is shared with other disks.
     pub budget: Option<MemoryBudget>,
-    /// What it counts into.
+    /// The counters that the disk updates.
     pub metrics: Arc<DiskMetrics>,
-    /// A command may write a detached disk without a token.
+    /// Whether a command opens the disk. A command may write a detached disk without a token.
     pub(crate) is_command: bool,
 }
 
@@ -59,9 +59,9 @@ pub struct OpenOptions {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Durability {
-    /// Only after a flush, so it must not be acknowledged before one.
+    /// The write survives only after a flush, so it must not be acknowledged before one.
     NeedsFlush,
-    /// It does.
+    /// The write is in the journal, and survives.
     Journaled,
 }
 
@@ -69,9 +69,9 @@ pub enum Durability {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Allocation {
-    /// In bytes.
+    /// The length of the run, in bytes.
     pub length: u64,
-    /// It takes no space and reads as zeroes.
+    /// Whether the run is a hole, which takes no space and reads as zeroes.
     pub is_hole: bool,
 }
 
@@ -81,9 +81,9 @@ pub struct Allocation {
 pub struct DiskMetrics {
     /// Log keys that were stored.
     pub batches: AtomicU64,
-    /// Their bytes.
+    /// The bytes of the stored log keys.
     pub batch_bytes: AtomicU64,
-    /// Attempts to store one that failed.
+    /// Failed attempts to store a log key.
     pub batch_failures: AtomicU64,
     /// Bytes that compaction has written again.
     pub compacted_bytes: AtomicU64,
@@ -99,8 +99,8 @@ pub struct DiskMetrics {
     pub unjournaled_writes: AtomicU64,
 }
 
-/// An open disk or snapshot. It disturbs no writer before its own first write, and its requests wait while the cluster is down.
-/// Dropping it without [`Self::close`] leaves the writes since the last flush in its journal.
+/// An open disk or snapshot. It does not disturb another writer before its own first write, and its requests wait while the cluster is
+/// down. If it is dropped without [`Self::close`], the writes since the last flush stay in its journal.
 pub struct Disk {
     log: Arc<Log>,
     session: Arc<Session>,
@@ -140,30 +140,30 @@ impl Disk {
         Self { log, session }
     }
 
-    /// In bytes. It may grow.
+    /// The size in bytes, which may grow while the disk is open.
     pub fn size(&self) -> u64 {
         self.log.size()
     }
 
-    /// Whether it is a snapshot, or was opened without the token that it requires.
+    /// Whether this is a snapshot, or a disk that was opened without the token that it requires.
     pub fn is_read_only(&self) -> bool {
         self.session.is_read_only
     }
 
-    /// Whether it was fenced or closed. Every request then fails.
+    /// Whether the disk was fenced or closed. Every request then fails.
     pub fn has_failed(&self) -> bool {
         self.log.lock().is_err()
     }
 
-    /// Makes it as current for a further client as a newly opened one would be.
+    /// Prepares the open disk for a further client, so that it is as current as a newly opened one.
     ///
     /// # Errors
-    /// As opening it. It may have failed then.
+    /// As for opening the disk. After an error, [`Self::has_failed`] may be true.
     pub async fn admit(&self) -> Result<()> {
         self.session.admit().await
     }
 
-    /// Completes when, after this call, an operator asks that its clients connect again.
+    /// Completes when, after this call, an operator asks the disk's clients to reconnect.
     pub fn reconnect_requested(&self) -> impl Future<Output = ()> + use<> {
         let mut requests = self.session.reconnects.subscribe();
         async move { drop(requests.changed().await) }
@@ -178,7 +178,7 @@ impl Disk {
         if self.is_read_only() { Err(DiskError::ReadOnly) } else { self.range(offset, length) }
     }
 
-    /// Reads what the latest writes have left.
+    /// Reads a range, including writes that have not been flushed yet.
     ///
     /// # Errors
     /// The range ends past the disk, the disk is fenced, or its data are lost.
@@ -271,7 +271,7 @@ impl Disk {
         self.log.write(change).await
     }
 
-    /// Returns when the cluster has every write that has returned, durably.
+    /// Returns when every completed write is durable in the cluster.
     ///
     /// # Errors
     /// The disk is fenced, or the cluster rejects the writes. In the latter case they are kept and retried, so a
@@ -280,7 +280,7 @@ impl Disk {
         self.log.flush().await
     }
 
-    /// The first runs of data and holes from `offset` on. They cover at most `length` bytes, and fewer if they are many.
+    /// Returns the first runs of data and holes from `offset` on. They cover at most `length` bytes, and less if the range is very fragmented.
     ///
     /// # Errors
     /// The range ends past the disk, or the disk is fenced.
@@ -316,7 +316,7 @@ impl Disk {
                 journal => journal.into_iter().for_each(Journal::remove),
             }
             if was_writer && let Err(error) = self.session.finish(hurry).await {
-                // Mostly, the next writer has come first.
+                // The usual cause is that the next writer has already taken the disk.
                 tracing::debug!(%error, "failed to end the log of a released disk");
             }
             Ok(())

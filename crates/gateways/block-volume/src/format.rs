@@ -16,7 +16,7 @@ pub use crate::schemas::block_volume::{
 
 const MAGIC: &[u8; 3] = b"OZD";
 const VERSION: u8 = 1;
-/// Of a header with a `home`. It keeps out the releases that know neither tokens nor journals.
+/// The frame version of a header with a `home`. It locks out the releases that know neither tokens nor journals.
 const HEADER_VERSION: u8 = 2;
 const PREFIX_BYTES: usize = 12;
 /// The bytes of a log key up to the end of its record's first field, the writer.
@@ -78,7 +78,7 @@ pub fn writer_of(bytes: &[u8]) -> Option<u64> {
     RecordId::decode(bytes.get(PREFIX_BYTES..WRITER_END)?).ok().map(|id| id.writer)
 }
 
-/// Never 0.
+/// Returns a random number, which is never 0.
 pub fn random_number() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().1
 }

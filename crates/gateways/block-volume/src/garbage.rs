@@ -1,7 +1,7 @@
 //! Deletes the keys that a stored checkpoint has made obsolete.
 //!
 //! A log key that a checkpoint does not refer to comes back only by a rollback, which pins it until a newer checkpoint is stored.
-//! So this is safe in any process, even in a writer that was fenced, if its checkpoint is still the newest after it has read the pins.
+//! So collection is safe in any process, even in a fenced writer, if its checkpoint is still the newest after it has read the pins.
 //! A restore of the OM or of a clone breaks that rule, so the OM checks the checkpoint and the pins again with each deletion.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use crate::replay;
 /// A collection starts again if a pin is added or deleted meanwhile.
 const ATTEMPTS_MAX: usize = 20;
 
-/// Collects after each checkpoint of one writer. It lists the log only once.
+/// The garbage collector of one writer, which runs after each checkpoint. It lists the log only once, and then tracks the keys itself.
 #[derive(Default)]
 pub struct Collector {
     pub pins: PinCache,
@@ -27,12 +27,12 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// `checkpoint` must be stored already.
+    /// Deletes the keys that `checkpoint`, which must be stored already, has made obsolete.
     pub async fn collect(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(directory, checkpoint).await {
                 Err(DiskError::AlreadyExists(_)) => {}
-                // The command that deletes a pin leaves the collection to a writer that is in the middle of one.
+                // Repeat if a pin was deleted meanwhile: the deleting command leaves the collection to a writer that is in the middle of one.
                 Ok(()) if self.has_lost_pin(directory, checkpoint).await? => {}
                 collected => return collected,
             }
@@ -96,10 +96,10 @@ impl Collector {
     }
 }
 
-/// Collects by the newest checkpoint, after a pin was deleted.
+/// Collects garbage after a pin was deleted, based on the disk's only checkpoint.
 pub async fn collect_unpinned(directory: &Directory) -> Result<()> {
     let checkpoints = directory.sequences(CHECKPOINTS, 0).await?;
-    // With several, their writer has yet to collect. After a restore of the OM, a repair may need the older one.
+    // If there are several checkpoints, their writer has yet to collect. After a restore of the OM, a repair may need the older one.
     let [(only, _)] = checkpoints[..] else { return Ok(()) };
     let collect = async {
         Collector::default()
@@ -107,7 +107,7 @@ pub async fn collect_unpinned(directory: &Directory) -> Result<()> {
             .await
     };
     match collect.await {
-        // The writer has just stored another one, or a repair will.
+        // The writer has just stored another checkpoint, or a repair will. Either collects afterwards.
         Err(DiskError::NotFound(_) | DiskError::Corrupt(_)) => Ok(()),
         collected => collected,
     }

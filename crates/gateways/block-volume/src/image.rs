@@ -13,15 +13,15 @@ use crate::format::{Attachment, Event, HistoryPoint, JournalPosition, Record, Re
 use crate::store::Identity;
 use crate::{DISK_BYTES_MAX, WINDOW};
 
-/// Extents that a scan looks at while it holds the disk's lock.
+/// The most extents that a scan examines while it holds the disk's lock.
 pub const SCAN_EXTENTS_MAX: usize = if cfg!(test) { 16 } else { 4_096 };
-/// A diff across more rollbacks, renames and imports than this also has the data that compaction has moved.
+/// The most entries of a lineage. A diff across more rollbacks, renames and imports also contains the data that compaction has moved.
 const LINEAGE_MAX: usize = 64;
 
-/// A log key with data.
+/// Identifies a segment, which is a log key with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct SegmentId {
-    /// 0 for the disk itself, 1 for its parent, and so on.
+    /// The disk that wrote the key: 0 for the disk itself, 1 for its parent, and so on.
     pub origin: u32,
     pub sequence: u64,
 }
@@ -69,9 +69,9 @@ impl Location {
 pub struct Usage {
     pub identity: Identity,
     pub live: u64,
-    /// What snapshots and clones will go on reading. Only compaction fills this in.
+    /// The bytes that snapshots and clones will keep reading. Only compaction fills this in.
     pub retained: u64,
-    /// The size of its record, if that is known. Compaction would write as much again.
+    /// The size of the key's record, if known. It is not garbage, because compaction would write as much again.
     record_bytes: u64,
 }
 
@@ -102,7 +102,7 @@ impl Head {
         HistoryPoint { history: self.history, next: self.next }
     }
 
-    /// The next record of a writer, without any effect.
+    /// Returns an empty record of `writer` with the next sequence number.
     pub fn next_record(&self, writer: u64) -> Record {
         Record { writer, sequence: self.next, committed: self.next, ..Record::default() }
     }
@@ -136,11 +136,11 @@ impl Head {
 pub struct Image {
     pub head: Head,
     pub fences: Vec<u64>,
-    /// What is not in the map reads as zeroes.
+    /// The extent map. Ranges that are not in it read as zeroes.
     pub extents: RangeMap<u64, Location>,
     /// The log keys that extents refer to.
     pub segments: BTreeMap<SegmentId, Usage>,
-    /// The bytes of log keys that have fallen out of use since this value was made.
+    /// The bytes of the log keys that have become unused since this image was loaded.
     pub released_bytes: u64,
     /// See [`crate::format::Checkpoint::lineage`].
     lineage: Vec<HistoryPoint>,
@@ -169,7 +169,7 @@ impl Image {
         self.segments.values().map(|usage| usage.live).sum()
     }
 
-    /// The same within a range.
+    /// The bytes within `range` that do not read as a hole.
     pub fn allocated_in(&self, range: &Range<u64>) -> u64 {
         let parts = self.extents.overlapping(range).map(|(extent, _)| intersect(extent, range));
         parts.map(|part| part.end - part.start).sum()
@@ -180,7 +180,7 @@ impl Image {
         self.segments.iter().map(|(id, usage)| (*id, usage.identity))
     }
 
-    /// Whether writes and trims have led from `earlier` to this image. After a rollback, that is not so for the states it discarded.
+    /// Whether this image results from `earlier` by writes and trims. That is false for the states that a rollback has discarded.
     pub fn descends_from(&self, earlier: &Head) -> bool {
         let mut points = self.lineage.iter().copied().chain([self.head.point()]);
         points.any(|point| point.history == earlier.history && point.next >= earlier.next)

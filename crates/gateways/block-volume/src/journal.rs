@@ -3,8 +3,9 @@
 //! ```text
 //!  label | bounds | a ring of entries:  CRC32 | offset: u64 | length: u64 | has data: u8 | data        (big-endian)
 //! ```
-//! It is never synced, and is worthless after a reboot, which its label reveals. An entry counts once the bounds include it. Positions
-//! only grow, and each log record names the position up to which it has the journal, so that no entry is applied twice.
+//! The file is never synced, so it is worthless after a reboot, which the boot id in its label reveals. An entry is valid once the bounds
+//! include it. Positions only grow, and each log record names the journal position up to which it has the entries, so that no entry is
+//! applied twice.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
@@ -22,9 +23,9 @@ use crate::image::Head;
 pub use crate::schemas::block_volume::JournalOwner;
 use crate::schemas::block_volume::{JournalBounds as Bounds, JournalLabel as Label};
 
-/// More than a writer can have pending.
+/// The size of the ring buffer, which is more than a writer can have pending.
 const RING_BYTES: u64 = 48 << 20;
-/// The most data in one entry. An entry that begins in the ring may end so far behind it.
+/// The most data in one entry. Entries do not wrap around, so one may extend about this far past the end of the ring.
 pub const ENTRY_DATA_BYTES_MAX: u64 = 1 << 20;
 const ENTRY_HEAD_BYTES: usize = 21;
 /// The bounds are within one page, so the death of the process cannot tear them.
@@ -34,7 +35,7 @@ const EXTENSION: &str = "journal";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 impl JournalOwner {
-    /// See the fields.
+    /// Creates an owner from the export name and the user, which is `None` for the user of the process.
     pub fn new(export: String, user: Option<String>) -> Self {
         Self { export, user }
     }
@@ -68,7 +69,8 @@ fn checksum(position: u64, fields: &[u8], data: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Creates a directory again that was removed. Below `/dev/shm`, another user may have taken its parent's name meanwhile.
+/// Recreates the directory of the journals if it was removed. Below `/dev/shm`, another user may have created its parent meanwhile, which
+/// is rejected.
 fn restore_directory(directory: &Path) -> io::Result<()> {
     let Some(parent) = directory.parent().filter(|_| !directory.exists()) else { return Ok(()) };
     let create = |path| DirBuilder::new().recursive(true).mode(0o700).create(path);
@@ -80,7 +82,7 @@ fn restore_directory(directory: &Path) -> io::Result<()> {
 }
 
 impl JournalFile {
-    /// `id` is from [`crate::Volume::id`].
+    /// Names the journal of a disk and owner in `directory`. `id` is from [`crate::Volume::id`].
     pub fn new(directory: &Path, id: &str, owner: JournalOwner) -> Self {
         let name = format!("{id}-{:08x}.{EXTENSION}", crc32fast::hash(&owner.encode_to_vec()));
         Self { path: directory.join(name), owner }
@@ -105,12 +107,12 @@ impl JournalFile {
         Ok(journals)
     }
 
-    /// Whose writes it has.
+    /// The export and the user whose writes the journal holds.
     pub fn owner(&self) -> &JournalOwner {
         &self.owner
     }
 
-    /// Whether it belongs to the disk with this id, and not to an earlier one of that name.
+    /// Whether the journal belongs to the disk with this id, and not to an earlier disk of the same name.
     pub fn is_of(&self, id: &str) -> bool {
         self.path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(id.as_bytes()))
     }
@@ -124,7 +126,7 @@ impl JournalFile {
         }
     }
 
-    /// The journal, and each of its entries with the position behind it. `None` if it is missing, in use or cannot be trusted.
+    /// Opens the journal, and returns each entry with its end position. Returns `None` if the file is missing, is in use or cannot be trusted.
     pub(crate) fn open(&self) -> io::Result<Option<(Journal, Vec<(u64, Change)>)>> {
         // On a read-only file system its entries can still be recovered, and new writes wait for the cluster.
         let writable = File::options().read(true).write(true).open(&self.path);
@@ -196,7 +198,7 @@ pub struct Journal {
     bounds: Bounds,
     is_removed: bool,
     file_bytes: u64,
-    /// What the ring buffer had when it last shrank, and all entries since.
+    /// The bytes that the ring buffer held when it last shrank, plus all entries that were appended since.
     written_bytes: u64,
 }
 
@@ -207,7 +209,7 @@ impl Journal {
         Self { id, file, path, bounds, is_removed: false, file_bytes, written_bytes }
     }
 
-    /// About the most memory that its ring buffer takes.
+    /// An estimate of the most memory that the ring buffer occupies.
     pub fn resident_bytes(&self) -> u64 {
         self.written_bytes.min(self.file_bytes - RING_AT)
     }
@@ -222,7 +224,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Returns the position behind the new entry.
+    /// Appends an entry, and returns its end position.
     pub fn append(&mut self, change: &Change) -> io::Result<JournalPosition> {
         if self.is_removed {
             return Err(ErrorKind::NotFound.into());
@@ -280,17 +282,17 @@ impl Journal {
         Ok(entries)
     }
 
-    /// The position up to which a log has this journal.
+    /// The position up to which the log that ends at `head` has this journal's entries.
     pub fn committed_position(&self, head: &Head) -> u64 {
         head.journaled.filter(|it| it.journal == self.id).map_or(0, |it| it.position)
     }
 
-    /// Whether it has every entry that the log lacks.
+    /// Whether the journal has every entry that the log lacks.
     pub fn continues(&self, head: &Head) -> bool {
         (self.bounds.start..=self.bounds.end).contains(&self.committed_position(head))
     }
 
-    /// Whether its writer has committed records that the log no longer has.
+    /// Whether the journal's writer has committed records that the log no longer has.
     pub fn is_ahead_of(&self, head: &Head) -> bool {
         self.bounds.history == head.history && self.bounds.log_end > head.next
     }
@@ -302,18 +304,18 @@ impl Journal {
         self.set_bounds(Bounds { origin, start, end, log_end: head.next, history: head.history })
     }
 
-    /// Whether the log has all its entries.
+    /// Whether all entries are committed to the log.
     pub fn is_empty(&self) -> bool {
         self.bounds.start == self.bounds.end
     }
 
-    /// Whether its file has lost its name. No later process could find it, so it takes no more entries.
+    /// Whether the file was unlinked. No later process could find it, so the journal then takes no more entries.
     pub fn detect_removal(&mut self) -> bool {
         self.is_removed |= self.file.metadata().is_ok_and(|file| file.nlink() == 0);
         self.is_removed
     }
 
-    /// Returns the memory of the entries that the log has.
+    /// Releases the memory of the entries that are committed to the log.
     pub fn shrink(&mut self) {
         let live_bytes = self.bounds.end - self.bounds.start;
         if std::mem::replace(&mut self.written_bytes, live_bytes) == live_bytes {
@@ -328,7 +330,7 @@ impl Journal {
             self.punch_hole(end..start)
         };
         if let Err(error) = shrunk {
-            // A file system that has no holes or is read-only is on a disk, so the kernel can drop the pages.
+            // A file system that is read-only or cannot punch holes is on a disk, so the kernel can drop the pages itself.
             tracing::debug!(path = ?self.path, %error, "failed to shrink a journal");
         }
     }

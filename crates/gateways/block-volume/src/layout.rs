@@ -31,16 +31,16 @@ use crate::store::{Condition, Put, Store};
 pub const ROOT: &str = ".disks/";
 pub const PROPERTIES: &str = "properties";
 pub const PROBE: &str = "probe";
-/// Only a clone with very many ancestors has a longer header.
+/// The longest header that is repeated in its note. Only a clone with very many ancestors has a longer one.
 const NOTE_BYTES_MAX: usize = 2 << 10;
 
 /// A disk, `NAME`, or one of its snapshots, `NAME@SNAPSHOT`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct VolumeName {
-    /// The disk.
+    /// The name of the disk.
     pub disk: String,
-    /// The snapshot.
+    /// The name of the snapshot, or `None` for the disk itself.
     pub snapshot: Option<String>,
 }
 
@@ -77,7 +77,7 @@ pub fn header_key(name: &str) -> String {
     format!("{ROOT}{name}/{HEADER}")
 }
 
-/// The note repeats the header, so that a disk whose blocks are lost can still be found, repaired and deleted.
+/// Returns the put of a header. Its note repeats the header, so that a disk whose blocks are lost can still be found, repaired and deleted.
 pub fn header_put(header: &Header, condition: Condition) -> Put {
     let frame = format::encode_header(header);
     Put {
@@ -87,13 +87,13 @@ pub fn header_put(header: &Header, condition: Condition) -> Put {
     .marked(format!("{}/{}", header.home, header.id))
 }
 
-/// The note has the size of the disk, which a repair needs if the checkpoint's blocks are lost.
+/// Returns the put of a checkpoint. Its note has the size of the disk, which a repair needs if the checkpoint's blocks are lost.
 pub fn checkpoint_put(checkpoint: &Checkpoint) -> Put {
     let note = format::encode(&Checkpoint { size: checkpoint.size, ..Checkpoint::default() });
     Put { note: Some(note), ..Put::new(format::encode(checkpoint), Condition::None) }.with_reserve()
 }
 
-/// Also returns whether the key is marked.
+/// Reads a header, and returns whether its key is marked; see [`Put::mark`].
 async fn read_header(store: &dyn Store, key: &str) -> Result<(Header, bool)> {
     let status = store.status(key).await?;
     let frame = match status.note {
@@ -103,12 +103,12 @@ async fn read_header(store: &dyn Store, key: &str) -> Result<(Header, bool)> {
     Ok((format::decode(key, &frame)?, status.mark.is_some()))
 }
 
-/// Sorts as the number does.
+/// Formats a sequence number so that the names sort as the numbers do.
 pub fn sequence_name(sequence: u64) -> String {
     format!("{sequence:016x}")
 }
 
-/// `None` for a key that no disk has written.
+/// Parses a [`sequence_name`]. Returns `None` for a name that no disk has written.
 pub fn sequence_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok().filter(|sequence| sequence_name(*sequence) == name)
 }
@@ -125,7 +125,7 @@ pub struct Directory {
     pub header: Header,
     /// `HOME/ID`, as the headers of its clones name it.
     pub path: String,
-    /// The nearest disk of its lineage in which a read has found a copy of an ancestor's key; 0 for itself.
+    /// The nearest disk of the lineage in which a read has found a copy of an ancestor's key, counted like a segment's origin.
     pub flat_origin: Arc<AtomicU32>,
 }
 
@@ -163,7 +163,7 @@ impl Directory {
         Ok((Self::new(store, name, &home, beside.header), is_marked))
     }
 
-    /// Whether these data were copied key by key, together with the header beside them.
+    /// Whether the data in this directory were copied key by key, together with the header beside them.
     async fn is_copy(&self, is_header_marked: bool) -> Result<bool> {
         if is_header_marked {
             // Java's OM lets a copy keep the marks of its original.
@@ -181,7 +181,7 @@ impl Directory {
         Ok(optional(self.store.status(&self.key(CONTROL)).await)?.and_then(|it| it.mark))
     }
 
-    /// A header that was copied without its data would lead to those of the original.
+    /// Fails if another name leads to the same data, as does a header that was copied without its data.
     async fn check_only_name(&self) -> Result<()> {
         for other in self.store.list(ROOT, "").await?.directories {
             match Self::resolve(&self.store, &other).await {
@@ -207,7 +207,7 @@ impl Directory {
         self.header.home.is_empty()
     }
 
-    /// Makes the header name the home, so that it can be renamed and earlier releases reject the disk. Marks that of a copy.
+    /// Stores the home in the header, so that the disk can be renamed and earlier releases reject it. Also marks the header of a copied disk.
     pub async fn upgrade_header(&self) -> Result<()> {
         let key = header_key(&self.name);
         let wanted = Header { home: self.home().to_owned(), ..self.header.clone() };
@@ -229,7 +229,7 @@ impl Directory {
         }
     }
 
-    /// The disk that it was cloned from, under that disk's first name.
+    /// The disk that this one was cloned from, under its first name.
     pub fn parent(&self) -> Option<Self> {
         let (path, ancestors) = self.header.ancestors.split_first()?;
         let (home, id) = path.split_once('/')?;
@@ -251,7 +251,7 @@ impl Directory {
         self.key(&format!("{CHECKPOINTS}{}", sequence_name(sequence)))
     }
 
-    /// The key of a segment in a disk of the lineage. `holder` is its origin, or a later disk that has a copy.
+    /// The key of a segment in a disk of the lineage. `holder` is the segment's origin, or a later disk that has a copy of it.
     pub fn segment_key(&self, segment: SegmentId, holder: u32) -> String {
         let ancestor =
             (holder as usize).checked_sub(1).and_then(|at| self.header.ancestors.get(at));

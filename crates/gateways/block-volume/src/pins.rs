@@ -1,4 +1,4 @@
-//! Snapshots and clones: extent maps whose log keys must not be deleted.
+//! Pins: the extent maps of snapshots, clones and rollbacks, whose log keys must not be deleted.
 //!
 //! A pin is taken without the disk's writer, in two steps. It is created without a map, and then replaced by one with
 //! the map of a replay that began afterwards. Garbage collection lists the pins after its checkpoint is stored, so it
@@ -19,7 +19,7 @@ use crate::replay;
 use crate::store::{Condition, Put};
 
 pub const ROLLBACKS: &str = "rollbacks/";
-/// A round of compaction checks every pin three times, and writers may wait for it.
+/// Pins are checked concurrently, because a round of compaction checks every pin three times and writers may wait for it.
 const STATUSES_IN_FLIGHT_MAX: usize = 128;
 
 /// A pin with its map.
@@ -38,7 +38,7 @@ impl Pinned {
         Image::from_checkpoint(&self.key, &self.image, directory.header.ancestors.len())
     }
 
-    /// Whether it was neither deleted nor taken again. An edit of its ACL changes only the generation.
+    /// Whether the pin was neither deleted nor taken again. A new generation alone does not show that, because an edit of the ACL changes it too.
     pub async fn still_exists(&mut self, directory: &Directory) -> Result<bool> {
         let status = optional(directory.store.status(&self.key).await)?;
         if status.is_some_and(|it| it.generation == self.generation) {
@@ -49,14 +49,14 @@ impl Pinned {
     }
 }
 
-/// Creates a pin with this map, or with the disk's current one. It replaces a pending one.
+/// Creates a pin with the map in `pin`, or else with the disk's current map. A pending pin of the same name is replaced.
 pub async fn create(directory: &Directory, key: &str, pin: Pin) -> Result<Pinned> {
     let pin = Pin { is_pending: pin.image.is_none(), ..pin };
     let pending = read(directory, key).await?.filter(|it| it.is_pending);
     let condition = pending.map_or(Condition::Absent, |it| Condition::Generation(it.generation));
     let put = Put::new(format::encode(&pin), condition);
     match directory.store.put(key, put.clone()).await {
-        // A chain of backups needs its next snapshot before it can delete the last one.
+        // Full datanodes must not prevent a pin: a chain of backups needs its next snapshot before it can delete the last one.
         Err(DiskError::OutOfSpace(_)) => directory.store.put(key, put.with_reserve()).await?,
         stored => stored?,
     }
@@ -72,7 +72,7 @@ pub async fn read(directory: &Directory, key: &str) -> Result<Option<Pinned>> {
     complete(directory, key, None).await
 }
 
-/// Also confirms the pin if it has the id `own`.
+/// Reads and completes a pin as [`read`] does, and also confirms it if it has the id `own`.
 async fn complete(directory: &Directory, key: &str, own: Option<&str>) -> Result<Option<Pinned>> {
     loop {
         let Some(object) = optional(directory.store.get(key).await)? else { return Ok(None) };
@@ -135,12 +135,12 @@ async fn with_generation(directory: &Directory, key: String) -> Result<(String, 
     Ok((key, status.map(|it| it.generation)))
 }
 
-/// What garbage collection and compaction need of a pin.
+/// The part of a pin that garbage collection and compaction need.
 pub struct Hold {
     generation: u64,
-    /// The first log record that its map lacks.
+    /// The first log record that the pin's map lacks.
     pub next: u64,
-    /// The bytes that it reads of each log key.
+    /// The bytes that the pin's map reads of each log key.
     pub segments: Vec<(SegmentId, u64)>,
 }
 
@@ -160,12 +160,12 @@ impl PinCache {
         self.0.values().map(Arc::as_ref)
     }
 
-    /// Those of the pins that [`Self::pinned`] has last seen.
+    /// The generations of the pins that [`Self::pinned`] has last seen.
     pub fn generations(&self) -> Vec<u64> {
         self.holds().map(|hold| hold.generation).collect()
     }
 
-    /// The log keys that pins hold now, except rollbacks before the record `first`.
+    /// Refreshes the cache, and returns the log keys that pins hold. Rollbacks before the record `first` are ignored.
     pub async fn pinned(
         &mut self,
         directory: &Directory,

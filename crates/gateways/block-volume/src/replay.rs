@@ -1,7 +1,7 @@
-//! Loads the state of a disk: its newest checkpoint and the log behind it.
+//! Loads the state of a disk: its newest checkpoint and the log records after it.
 //!
-//! The disk may have a writer meanwhile, which deletes log keys before each new checkpoint. So a replay counts only if
-//! its checkpoint is still the newest afterwards.
+//! Meanwhile, a writer may store a new checkpoint and delete the log keys that precede it. So a replay is valid only if its checkpoint is
+//! still the newest afterwards.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -16,16 +16,16 @@ const FIRST_READ_BYTES: u64 = 16 << 10;
 const READS_IN_FLIGHT: usize = 32;
 const ATTEMPTS_MAX: usize = 100;
 
-/// What brings an image up to date.
+/// The records, and possibly a checkpoint, that bring an image up to date.
 #[derive(Default)]
 pub struct Replay {
-    /// The state after all of it.
+    /// The state after the last record.
     pub head: Head,
     /// The sequence number of the newest checkpoint.
     pub checkpoint: u64,
-    /// Replaces the image.
+    /// The image of a checkpoint, which replaces the caller's image before the records are applied.
     base: Option<Image>,
-    /// Each with its encoded size.
+    /// The records to apply, each with its encoded size.
     records: Vec<(Record, u64)>,
 }
 
@@ -34,7 +34,7 @@ pub async fn read_record(directory: &Directory, sequence: u64) -> Result<(Record
     read_record_of(directory, SegmentId::own(sequence)).await
 }
 
-/// The same for any log key in the disk's directory, such as its copy of an ancestor's.
+/// As [`read_record`], for any log key in the disk's directory, such as a copy of an ancestor's key.
 pub async fn read_record_of(directory: &Directory, segment: SegmentId) -> Result<(Record, u64)> {
     let key = directory.segment_key(segment, 0);
     let mut head = directory.store.read_start(&key, FIRST_READ_BYTES).await?;
@@ -74,7 +74,7 @@ pub fn log_went_back() -> DiskError {
     DiskError::Corrupt(text.to_owned())
 }
 
-/// A state that includes every flush which returned before this call.
+/// Loads an image that includes every flush which returned before this call.
 pub async fn load(directory: &Directory) -> Result<Image> {
     let control = control::read(directory).await?.control;
     let mut image = Replay::load(directory, &control).await?.into_image()?;
@@ -83,7 +83,7 @@ pub async fn load(directory: &Directory) -> Result<Image> {
 }
 
 impl Replay {
-    /// `control` must have been read before.
+    /// Replays the whole disk, and fails if the log ends before `control.log_end`. `control` must have been read before this call.
     pub async fn load(directory: &Directory, control: &Control) -> Result<Self> {
         let mut replay = Self::default();
         replay.catch_up(directory).await?;
@@ -93,12 +93,12 @@ impl Replay {
         Ok(replay)
     }
 
-    /// For an image that has this head already.
+    /// Starts an empty replay for an image that already has this head.
     pub fn after(head: Head) -> Self {
         Self { head, ..Self::default() }
     }
 
-    /// Adds what was committed since its head.
+    /// Adds the records that were committed after `self.head`.
     pub async fn catch_up(&mut self, directory: &Directory) -> Result<()> {
         let mut newest = directory.newest_checkpoint().await?;
         for _ in 0..ATTEMPTS_MAX {
@@ -166,7 +166,7 @@ impl Replay {
         self.records.iter().try_for_each(|(record, bytes)| image.apply(record, *bytes))
     }
 
-    /// For a replay from [`Self::load`].
+    /// Builds the image of a replay that began with [`Self::load`].
     pub fn into_image(self) -> Result<Image> {
         let mut image = Image::default();
         self.apply_to(&mut image).map(|()| image)

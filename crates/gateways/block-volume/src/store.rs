@@ -1,4 +1,4 @@
-//! What a disk needs of a bucket.
+//! The [`Store`] trait: the operations that a disk needs of a bucket.
 
 mod bucket;
 
@@ -19,7 +19,7 @@ use crate::error::{DiskError, Result};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Condition {
-    /// Nothing.
+    /// The put is unconditional.
     None,
     /// The key does not exist.
     Absent,
@@ -31,15 +31,15 @@ pub enum Condition {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Put {
-    /// Its data.
+    /// The data of the key.
     pub pieces: Vec<Bytes>,
-    /// If it does not hold, the put fails with [`DiskError::AlreadyExists`].
+    /// If the condition does not hold, the put fails with [`DiskError::AlreadyExists`].
     pub condition: Condition,
-    /// A few bytes that are kept with its name, so that they take no block.
+    /// A few bytes that are kept in the key's metadata, so that they need no block.
     pub note: Option<Bytes>,
-    /// It may exceed the bucket's quotas by a reserve, and use so much of the space on full datanodes.
+    /// Lets the put exceed the bucket's quotas by a reserve, and says how much of the reserve on full datanodes it may use.
     pub reserve: Option<Reserve>,
-    /// It makes the OM protect the disk whose data are in this `HOME/ID`.
+    /// The `HOME/ID` of a disk. The mark makes the OM protect the data in that directory.
     pub mark: Option<String>,
 }
 
@@ -48,7 +48,7 @@ impl Put {
         Self { pieces: vec![data], condition, note: None, reserve: None, mark: None }
     }
 
-    /// A log key. Its note is its writer.
+    /// Returns the put of a log key, whose note names its writer.
     pub(crate) fn log_key(writer: Option<u64>, pieces: Vec<Bytes>) -> Self {
         let note = writer.map(|writer| writer.to_be_bytes().to_vec().into());
         Self { pieces, condition: Condition::Absent, note, reserve: None, mark: None }
@@ -67,11 +67,11 @@ impl Put {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct KeyStatus {
-    /// Grows whenever the key is written.
+    /// A number that grows whenever the key is written.
     pub generation: u64,
     /// See [`Put::note`]. A copy of a key may lack it.
     pub note: Option<Bytes>,
-    /// The [`Put::mark`] with which it was put into this bucket.
+    /// The [`Put::mark`] with which the key was put into this bucket.
     pub mark: Option<String>,
 }
 
@@ -86,7 +86,7 @@ impl KeyStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct Identity {
-    /// Unknown in the extent maps of data format 4.
+    /// The writer of the key. The extent maps of data format 4 do not record it.
     pub writer: Option<u64>,
     /// The size of the key.
     pub bytes: u64,
@@ -105,9 +105,9 @@ impl Identity {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Object {
-    /// Changes whenever the key is written.
+    /// A number that changes whenever the key is written.
     pub generation: u64,
-    /// All its bytes.
+    /// All bytes of the key.
     pub data: Bytes,
 }
 
@@ -115,9 +115,9 @@ pub struct Object {
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// Names and sizes.
+    /// The names and sizes of the keys.
     pub keys: Vec<(String, u64)>,
-    /// Names without a slash.
+    /// The names of the subdirectories, without a slash.
     pub directories: Vec<String>,
 }
 
@@ -133,19 +133,19 @@ pub trait Store: Send + Sync {
     /// Looks a key up.
     async fn status(&self, key: &str) -> Result<KeyStatus>;
 
-    /// Reads at most so many bytes from the start of a key.
+    /// Reads at most `bytes` from the start of a key.
     async fn read_start(&self, key: &str, bytes: u64) -> Result<Bytes>;
 
-    /// Reads a range of a log key, and fails if that has another identity. A deleted key may stay readable for a while.
+    /// Reads a range of a log key, and fails if the key has another identity. A deleted key may stay readable for a while.
     async fn read(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes>;
 
-    /// The children of a directory, which ends with a slash, whose names sort after `after`. Not atomic.
+    /// Lists the children of `directory` whose names sort after `after`. `directory` ends with a slash. The listing is not atomic.
     async fn list(&self, directory: &str, after: &str) -> Result<Listing>;
 
-    /// Gives a key a name that is free, atomically.
+    /// Renames a key atomically. The new name must be free.
     async fn rename(&self, from: &str, to: &str) -> Result<()>;
 
-    /// Deletes keys. Missing ones are no error.
+    /// Deletes keys. A missing key is not an error.
     async fn delete(&self, keys: Vec<String>) -> Result<()>;
 
     /// As [`Self::delete`], but stops with [`DiskError::AlreadyExists`] when the condition does not hold.
@@ -157,7 +157,7 @@ pub trait Store: Send + Sync {
     /// Fails if the bucket's settings would retain deleted keys, or cannot read their ranges.
     async fn check_suitable(&self) -> Result<()>;
 
-    /// The job that its requests belong to. After a restore of the OM, changes fail with [`DiskError::Store`] until that resumes.
+    /// The job that the store's requests belong to. After a restore of the OM, changes fail with [`DiskError::Store`] until the job resumes.
     fn job(&self) -> Option<Arc<Job>> {
         None
     }

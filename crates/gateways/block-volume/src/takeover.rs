@@ -1,4 +1,4 @@
-//! One writer at a time.
+//! Takes a disk over from its previous writer, so that it has one writer at a time.
 //!
 //! A writer first claims the control key, which decides whether it may write and makes its predecessor stop soon. Safety rests on
 //! the second step, the fence: a log key at the first free sequence number, past which the predecessor cannot commit.
@@ -17,7 +17,7 @@ use crate::store::Put;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: usize = 300;
 
-/// Creates a log key unless another writer has. Safe to repeat after a failure that may have taken effect.
+/// Creates a log key, or fails with `Fenced` if another writer has created it. It is safe to repeat after a failure that may have taken effect.
 pub async fn put_log_key(directory: &Directory, id: RecordId, put: Put) -> Result<()> {
     match directory.store.put(&directory.log_key(id.sequence), put).await {
         Err(DiskError::AlreadyExists(_)) => {
@@ -28,7 +28,7 @@ pub async fn put_log_key(directory: &Directory, id: RecordId, put: Put) -> Resul
     }
 }
 
-/// A record without data that was stored.
+/// The result of storing a record without data.
 pub struct StoredRecord {
     pub bytes: u64,
     pub is_over_quota: bool,
@@ -45,12 +45,12 @@ pub async fn put_record(directory: &Directory, record: &Record) -> Result<Stored
     stored.map(|()| StoredRecord { bytes, is_over_quota })
 }
 
-/// Fences the predecessors of a writer that has claimed the control key, and extends `replay` to behind the fence. Returns whether
-/// a quota is exceeded, or the datanodes are full. Safe to repeat.
+/// Fences the predecessors of a writer that has claimed the control key, and extends `replay` past the fence. Returns whether a quota is
+/// exceeded or the datanodes are full. It is safe to repeat.
 pub async fn fence(directory: &Directory, writer: u64, replay: &mut Replay) -> Result<bool> {
     directory.upgrade_header().await?;
     for _ in 0..ATTEMPTS_MAX {
-        // Checked after the replay, so that this fence cannot come behind that of a later claim.
+        // The claim is checked after the replay, so that this fence cannot follow the fence of a later claim.
         let control = control::read(directory).await?.of_writer(writer)?;
         let head = replay.head;
         if head.last.is_some_and(|last| last.writer == writer) {
@@ -59,7 +59,7 @@ pub async fn fence(directory: &Directory, writer: u64, replay: &mut Replay) -> R
         let size = Some(control.size).filter(|size| *size > head.size);
         let fence = Record { event: Event::Fence.into(), size, ..head.next_record(writer) };
         match put_record(directory, &fence).await {
-            // Behind a checkpoint, the number was free only because its key had been deleted.
+            // If a newer checkpoint exists, the sequence number was free only because its key had been collected, so this fence does not count.
             Ok(_) if directory.newest_checkpoint().await? > Some(head.next) => {}
             Ok(stored) => return replay.push((fence, stored.bytes)).map(|()| stored.is_over_quota),
             Err(DiskError::Fenced | DiskError::NotFound(_)) => {}

@@ -1,4 +1,4 @@
-//! The blocks that HDFS clients see. For readers they are equal ranges of a key, and the block token says which.
+//! The blocks that HDFS clients see. For readers they are equal-sized ranges of a key, and the block token names the key and the range.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
@@ -25,13 +25,13 @@ use crate::users::Users;
 
 pub const POOL: &str = "BP-ozonide";
 const DISK: i32 = 1;
-/// Block locations of recently opened files that are kept for their readers.
+/// The most block locations of recently opened files that are cached for their readers.
 const LOCATIONS_CACHED_MAX: u64 = 50_000;
-/// Blocks in one response. Clients ask again for the rest while they read.
+/// The most blocks in one response. Clients ask again for the rest while they read.
 const LOCATED_MAX: usize = 100_000;
-/// The blocks of a response whose tokens have an excerpt. Hadoop's readers ask for ten at a time.
+/// The most blocks in a response whose tokens carry an excerpt. Hadoop's readers ask for ten blocks at a time.
 const EXCERPTS_MAX: u64 = 1024;
-/// In Base64 it must fit a request to the data port. A block of very many small pieces is looked up again.
+/// The largest excerpt, which must fit a request to the data port in Base64. A block of very many small pieces gets none, and is looked up again.
 const EXCERPT_BYTES_MAX: usize = 32 << 10;
 
 pub struct Blocks {
@@ -50,12 +50,13 @@ impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
     }
 }
 
-/// The excerpt that a token carries, still encoded.
+/// Returns the token of a request if it carries an excerpt, which is in its `service` field.
 fn carried(header: &BlockHeader) -> Option<&Token> {
     header.token.as_ref().filter(|it| !it.service.is_empty())
 }
 
-/// Tokens without an excerpt share the entry of their file. Any other entry replaces one excerpt, so that it hides no newer one.
+/// Returns the key of a cache entry. Tokens without an excerpt share the entry of their file. A token with an excerpt has an entry of its
+/// own, which replaces only that excerpt and so never hides a newer one.
 fn cache_id(grant: &BlockGrant, header: &BlockHeader) -> (String, Bytes) {
     let mut id = grant.content_id().to_vec();
     if let Some(token) = carried(header) {
@@ -111,7 +112,7 @@ impl Blocks {
         }
     }
 
-    /// What the token of an operation on the data port allows.
+    /// Verifies the token of an operation on the data port, and returns what it allows.
     pub fn grant(&self, header: &BlockHeader) -> Result<BlockGrant> {
         let token = header.token.clone().unwrap_or_default();
         let is_valid = |grant: &BlockGrant| {
@@ -173,7 +174,7 @@ impl Blocks {
         let without_blocks = LocatedBlocks {
             file_length: file.length(),
             is_under_construction: file.key().is_hsynced(),
-            // Otherwise the client asks a datanode for the length, which already includes all that was synced.
+            // If this were false, the client would ask a datanode for the length, although `file_length` includes all synced data.
             is_last_complete: true,
             ..LocatedBlocks::default()
         };
@@ -222,7 +223,7 @@ impl Blocks {
         Ok(LocatedBlocks { blocks, last, ..without_blocks })
     }
 
-    /// The blocks of a listed file. If the user cannot open it, they name `any` port, and serve only for planning splits.
+    /// Returns the blocks of a file in a listing. If the user cannot open the file, they name the port `any`, and serve only for planning splits.
     pub async fn outline(
         &self,
         caller: (&str, SocketAddr),
@@ -256,7 +257,7 @@ impl Blocks {
         }
     }
 
-    /// Keeps the locations that a read had to look up. Its client has seen no error, and goes on with the old token.
+    /// Caches the locations that a read had to look up. Its client has seen no error, and continues with the old token.
     pub fn remember(&self, grant: &BlockGrant, header: &BlockHeader, key: &Key) {
         let needed = match carried(header) {
             Some(_) => key.excerpt(grant.start(), grant.length()),
@@ -271,7 +272,7 @@ impl Blocks {
         self.users.namespace(grant.user()).fs.file_of(key, object_id_of(grant.file_id()))
     }
 
-    /// The file of a block that some gateway has located. `grant` is that of the `header`.
+    /// Returns the file of a block that any gateway may have located. `grant` comes from the token in `header`.
     pub async fn file_of(&self, grant: &BlockGrant, header: &BlockHeader) -> Result<FileHandle> {
         if grant.user.is_none() || grant.path.is_none() || grant.content_id.is_none() {
             return Err(Class::Io.with("The block token is not for a read"));

@@ -17,12 +17,12 @@ struct Extent {
 }
 
 pub struct Content {
-    /// In the order of the file. None is empty.
+    /// The extents in file order. None of them is empty.
     extents: Vec<Extent>,
     length: u64,
 }
 
-/// Positive, since a negative id marks a striped block.
+/// Derives a block id from a name and an index. The id is positive, since a negative id marks a striped block.
 pub fn block_id(name: &[u8], index: u64) -> u64 {
     let hash: [u8; 16] =
         Md5::new().chain_update(name).chain_update(index.to_be_bytes()).finalize().into();
@@ -70,7 +70,7 @@ impl Content {
         id.into()
     }
 
-    /// Whether this is the content with that id, or has grown from it.
+    /// Whether this content has the given `id`, or has grown from such a content by appends.
     pub fn starts_with(&self, id: &[u8]) -> bool {
         let length = id.first_chunk().map(|length| u64::from_be_bytes(*length));
         length.is_some_and(|length| length <= self.length && self.prefix_id(length) == id)

@@ -1,7 +1,7 @@
-//! Where the data of one HDFS block is stored, in the form that its token carries.
+//! Encodes an excerpt: the storage locations of one HDFS block, which its block token carries.
 //!
-//! As in HDFS, the data port then needs no lookup. So a reader goes on if its file is renamed, deleted or made private, and while
-//! the Ozone Managers are down.
+//! With an excerpt the data port needs no lookup, as in HDFS. So a reader can continue if its file is renamed, deleted or made private, and
+//! while the Ozone Managers are down.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn member(node: &Node) -> hdds::DatanodeDetailsProto {
     }
 }
 
-/// Without the order of its members, which is that for the host of the lookup.
+/// Encodes a pipeline without the read order of its members, which applies only to the host that made the lookup.
 fn encode_pipeline(pipeline: &Pipeline) -> Bytes {
     let wire = hdds::Pipeline {
         id: convert::pipeline_id_proto(pipeline.id),
@@ -44,7 +44,7 @@ fn encode_pipeline(pipeline: &Pipeline) -> Bytes {
     wire.encode_to_vec().into()
 }
 
-/// `key` is a [`Key::excerpt`].
+/// Encodes a key that [`Key::excerpt`] has returned.
 pub fn encode(key: Key) -> Vec<u8> {
     let mut pipelines: Vec<Arc<Pipeline>> = Vec::new();
     let mut index_of = |pipeline| {
@@ -85,7 +85,7 @@ pub fn encode(key: Key) -> Vec<u8> {
     excerpt.encode_to_vec()
 }
 
-/// Without security, a client can send anything.
+/// Whether the offsets and lengths of an excerpt are safe to compute with. Without security, a client can send any excerpt.
 fn is_consistent(excerpt: &Excerpt) -> bool {
     let mut starts = excerpt.part_starts.iter();
     let end = excerpt.blocks.iter().try_fold(0_u64, |position, block| {

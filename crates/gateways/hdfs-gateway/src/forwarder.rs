@@ -1,4 +1,4 @@
-//! Carries a writer's calls from a gateway in an Ozone Manager to one in a datanode, as the same user.
+//! Forwards a writer's calls from the gateway in an Ozone Manager to a gateway in a datanode, on behalf of the same user.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -25,9 +25,9 @@ const FORWARDED: [&str; 5] =
     ["addBlock", "updateBlockForPipeline", "getAdditionalDatanode", "fsync", "complete"];
 /// No further gateway is tried after this time.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(45);
-/// After all gateways have failed.
+/// The pause before the next round, after all gateways have failed.
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
-/// A broken connection does not show that its gateway is gone.
+/// Each gateway is tried more than once, because a broken connection does not show that it is gone.
 const ATTEMPTS_PER_GATEWAY: usize = 2;
 const USERS_CACHED_MAX: usize = 1024;
 
@@ -36,9 +36,9 @@ const USERS_CACHED_MAX: usize = 1024;
 pub struct Route {
     /// The name of the client.
     pub client: String,
-    /// The gateway that has the file; 0 if none has.
+    /// The id of the gateway that has the file open, or 0 if none has.
     pub gateway: u64,
-    /// No other gateway can continue the file, so the call waits for that one.
+    /// Whether no other gateway can continue the file, so that the call must wait for `gateway`.
     pub is_bound: bool,
     /// The UUIDs of the ports that the client has failed to reach.
     pub excluded: Vec<String>,
@@ -62,7 +62,8 @@ fn wrap(context: &CallContext, method: &str, request: Bytes) -> ForwardedCall {
     }
 }
 
-/// The call as its client has sent it. The user is that of the connection; the rest identifies retries and chooses a route.
+/// Restores a forwarded call as its client has sent it. The user is that of the connection. The forwarded ids and address only identify
+/// retries and choose a route.
 pub fn unwrap(
     context: CallContext,
     call: ForwardedCall,
@@ -77,8 +78,8 @@ pub fn unwrap(
     Ok((CallContext { client_id, call_id, retry_count, remote, ..context }, method, request))
 }
 
-/// The file's gateway, else one on the client's `host`, else the one that the client's name selects, so that its files share
-/// connections. Datanodes that leave service come last. `None` if all are among the `failed`.
+/// Chooses the file's gateway, else one on the client's `host`, else the one that the client's name hashes to, so that its files share
+/// connections. Draining datanodes come last. Returns `None` if all gateways are in `failed`.
 fn choose<'a>(
     directory: &'a Directory,
     route: &Route,
@@ -97,7 +98,7 @@ fn choose<'a>(
 }
 
 impl Forwarder {
-    /// `conf` has the gateway's login, and `user` is its name.
+    /// Creates a forwarder. `conf` has the gateway's login, and `user` is the name of that login.
     pub fn new(
         conf: &Configuration,
         user: &str,
@@ -157,7 +158,7 @@ impl Forwarder {
         }
     }
 
-    /// Fails if the gateway is unreachable. Every later attempt of the call counts as a retry.
+    /// Sends the call to one gateway. The outer error means that the gateway is unreachable. Every later attempt of the call counts as a retry.
     async fn send(
         &self,
         port: &Port,
@@ -196,7 +197,7 @@ mod tests {
 
     const DRAINING: u8 = 4;
 
-    /// Among the gateways 1 to 4, each on the host of its number.
+    /// Returns the choice among the gateways 1 to 4, each of which runs on the host with its number.
     fn chosen(route: &Route, host: u8, failed: &[&str]) -> String {
         let port = |number: u8| {
             let (datanode, is_draining) = (Some(number.to_string()), Some(number == DRAINING));

@@ -35,14 +35,14 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const ADVERTISEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for open files to be closed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
-/// No call of the client protocol carries file data.
+/// The largest RPC request. It can be small, because no call of the client protocol carries file data.
 const RPC_FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// What the RPC port and the data port share.
+/// The state that the RPC port and the data port share.
 pub struct Shared {
     pub users: Arc<Users>,
     pub blocks: Blocks,
-    /// In an Ozone Manager.
+    /// Forwards the calls of writers to datanodes. Only a gateway in an Ozone Manager has one.
     pub forwarder: Option<Arc<Forwarder>>,
     standby_reason: Option<StandbyReason>,
     pub leases: Leases,
@@ -65,18 +65,18 @@ pub struct HdfsGateway {
 }
 
 impl HdfsGateway {
-    /// Opens its ports: 8020, 9866 for data, and 19870 for the web pages.
+    /// Starts the gateway. Its default ports are 8020 for RPC, 9866 for data, and 19870 for the web pages.
     ///
     /// # Errors
-    /// A setting is wrong, or a port is taken.
+    /// A setting is invalid, or a port is in use.
     pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
         Self::start_in(conf, Host::Own).await
     }
 
-    /// As [`Self::start`], with the ports that a gateway has in this daemon.
+    /// As [`Self::start`], for a gateway that runs in `host`, which decides the ports that it opens.
     ///
     /// # Errors
-    /// A setting is wrong, or a port is taken.
+    /// A setting is invalid, or a port is in use.
     #[compile_once]
     pub async fn start_in(conf: &Configuration, host: Host) -> anyhow::Result<Self> {
         let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
@@ -124,7 +124,7 @@ impl HdfsGateway {
         daemon.registry.register(rpc.source("HdfsGateway"));
         let counted = Arc::clone(&shared);
         daemon.registry.register(move |records| counted.collect(records));
-        // Several gateways may share a host.
+        // A web port that is in use is not fatal, because several gateways may share a host.
         let ports = Ports::open(&settings.http).await.unwrap_or_else(|error| {
             tracing::warn!("failed to open the web port; this HDFS gateway has no metrics or health endpoints: {error:#}");
             Ports::default()
@@ -149,24 +149,24 @@ impl HdfsGateway {
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
 
-    /// The address for `hdfs://`.
+    /// The address of the RPC port, which `hdfs://` URIs name.
     pub fn address(&self) -> SocketAddr {
         self.rpc.address()
     }
 
-    /// Where its web pages are.
+    /// The address of the web pages, if their port could be opened.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.web.address()
     }
 
-    /// Closes its ports, and the open files that no other gateway can continue.
+    /// Closes the gateway's ports, and the open files that no other gateway can continue.
     pub async fn shutdown(self) {
         self.stop.cancel();
         let _ = self.heartbeats.await;
         let leases = &self.shared.leases;
         let closed = async {
             self.rpc.shutdown().await;
-            // The files in an Ozone Manager are empty, and any gateway can continue them.
+            // The files that a gateway in an Ozone Manager has open hold no data here, and any gateway can continue them.
             let Ok(port) = self.shared.blocks.ports.own() else { return };
             let has_peer = leases.count() > 0 && port.peers.successor().await.is_some();
             leases.revoke(leases.matching(|file, _| !(has_peer && file.is_resumable()))).await;
@@ -184,7 +184,7 @@ fn cannot_listen((address, key): (&String, &str)) -> String {
     format!("failed to listen on {address} ({key})")
 }
 
-/// `address` comes with the key of its setting.
+/// Starts the RPC server. `address` is the address to listen on, and the key of its setting for error messages.
 async fn serve_rpc(
     conf: &Configuration,
     security: Option<&Security>,
@@ -196,7 +196,7 @@ async fn serve_rpc(
         frame_bytes_max: RPC_FRAME_BYTES_MAX,
         ..ServerSettings::read(conf)?
     };
-    // The calls of writers share connections to datanodes with the data port, which belong to this runtime.
+    // Calls run on this runtime, because those of writers share the data port's connections to datanodes, which belong to it.
     if shared.forwarder.is_none() {
         limits.io_threads = 0;
     }
@@ -214,7 +214,7 @@ async fn serve_rpc(
 }
 
 impl Shared {
-    /// For a gateway outside an Ozone Manager.
+    /// Creates the state of a gateway outside an Ozone Manager.
     pub fn new(conf: &Configuration, users: Arc<Users>, ports: DataPorts) -> anyhow::Result<Self> {
         Ok(Self {
             blocks: Blocks::new(Arc::clone(&users), ports),
@@ -231,12 +231,12 @@ impl Shared {
         })
     }
 
-    /// Why clients must turn to another NameNode, if they must.
+    /// Why clients must fail over to another NameNode; `None` if this gateway serves them.
     pub fn standby_reason(&self) -> Option<String> {
         self.standby_reason.as_ref().and_then(|reason| reason())
     }
 
-    /// How leases name this gateway; 0 unless it runs in a datanode.
+    /// The id by which leases name this gateway; 0 unless it runs in a datanode.
     pub fn id(&self) -> u64 {
         self.blocks.ports.own().map_or(0, OwnPort::id)
     }
@@ -262,7 +262,8 @@ impl Shared {
         }
     }
 
-    /// A gateway in a datanode sees no renewals, so it keeps a file until the lease in the Ozone Manager has ended.
+    /// Whether the Ozone Manager still names this gateway as the writer of a file. A gateway in a datanode sees no lease renewals, so it
+    /// keeps a file until the lease in the Ozone Manager has ended.
     async fn still_has(&self, FileRef { holder, id, leased, .. }: &FileRef) -> bool {
         let Some(last_seen) = leased.as_ref().filter(|_| self.id() != 0) else { return false };
         let writer = self.users.namespace(&holder.user).writer_of(last_seen, *id).await;
@@ -273,7 +274,7 @@ impl Shared {
         loop {
             aligned_timers::tick(LEASE_CHECK_INTERVAL).await;
             let is_expired = |age| age >= self.users.view.lease_hard_limit;
-            // A data connection holds another reference.
+            // A file with a data connection is in use, and that connection holds another reference.
             let is_unused = |file: &Arc<OpenFile>, age| {
                 Arc::strong_count(file) == 1
                     && (file.is_disposable() || file.is_resumable() && is_expired(age))

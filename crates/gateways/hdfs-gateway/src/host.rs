@@ -12,48 +12,48 @@ use tokio::net::lookup_host;
 
 use crate::settings::EMBEDDED;
 
-/// Gives the reason while clients must turn to another Ozone Manager.
+/// Returns a reason while clients must fail over to another Ozone Manager, and `None` otherwise.
 pub type StandbyReason = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// The process of a gateway.
+/// The kind of process that a gateway runs in.
 #[non_exhaustive]
 pub enum Host {
-    /// One of its own, or one that it only shares.
+    /// The gateway is not embedded in a daemon: it has a process of its own, or merely shares one.
     Own,
-    /// The gateway serves the NameNode port while this member leads, and has no data port.
+    /// The gateway is embedded in an Ozone Manager. It serves the NameNode port while that member is the leader, and has no data port.
     OzoneManager {
-        /// The id of its service.
+        /// The id of the Ozone Manager's service.
         service: String,
-        /// Its node id.
+        /// The node id of the Ozone Manager.
         node: String,
-        /// Its RPC server.
+        /// The Ozone Manager's RPC server, which the gateway calls within the process.
         server: LocalServer,
-        /// That server listens on all addresses of the machine.
+        /// Whether that server listens on all addresses of the machine.
         listens_on_all: bool,
-        /// Whether it leads.
+        /// Returns a reason while the Ozone Manager is not the leader.
         standby_reason: StandbyReason,
     },
-    /// The gateway serves the data port, and the calls that Ozone Managers forward.
+    /// The gateway is embedded in a datanode. It serves the data port, and the calls that Ozone Managers forward.
     Datanode(InDatanode),
 }
 
 /// What a gateway needs of its datanode.
 pub struct InDatanode {
-    /// The id of the datanode.
+    /// The UUID of the datanode.
     pub uuid: String,
-    /// Reads its replicas.
+    /// Reads the datanode's replicas within the process.
     pub transport: Arc<dyn Transport>,
-    /// `None` until it has registered.
+    /// Returns the datanode's registration with SCM, or `None` until it has registered.
     pub registration: Box<dyn Fn() -> Option<Registration> + Send + Sync>,
 }
 
 /// A datanode as SCM knows it.
 pub struct Registration {
-    /// Its IP address.
+    /// The IP address of the datanode.
     pub ip: String,
-    /// Its host name.
+    /// The host name of the datanode.
     pub host_name: String,
-    /// It is neither being decommissioned nor in maintenance.
+    /// Whether the datanode is neither being decommissioned nor in maintenance.
     pub is_in_service: bool,
 }
 
@@ -78,7 +78,8 @@ impl Host {
         conf.boolean(EMBEDDED, false)
     }
 
-    /// Keeps an Ozone Manager without an address of its own from seeing the calls of its `gateway` come from the loopback address.
+    /// Makes the gateway's calls appear to come from the machine's address. An Ozone Manager that listens on all addresses would otherwise
+    /// see the loopback address.
     pub(crate) async fn calling_from_machine(mut self, gateway: &str) -> Self {
         if let Self::OzoneManager { server, listens_on_all: true, .. } = &mut self
             && let Some(ip) = machine_address(gateway).await
@@ -88,7 +89,7 @@ impl Host {
         self
     }
 
-    /// A client that reaches this daemon within the process, and all others over the network.
+    /// Returns a client that reaches this daemon within the process, and all others over the network.
     pub(crate) fn client(&self, conf: &Configuration) -> anyhow::Result<OzoneClient> {
         let address = match self {
             Self::OzoneManager { service, .. } if om_services(conf)?.contains(service) => {

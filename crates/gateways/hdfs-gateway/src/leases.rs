@@ -1,4 +1,4 @@
-//! The files that are being written through this gateway, by their clients. The times of renewals matter only for the files whose
+//! The table of the files that are being written through this gateway, grouped by client. The renewal times matter only for files whose
 //! leases the Ozone Manager does not keep.
 
 use std::collections::HashMap;
@@ -85,7 +85,7 @@ impl Leases {
         self.0.lock().get(holder, id).cloned()
     }
 
-    /// A file that this gateway does not have is resumed when it is first used.
+    /// Returns an open file, and adds it if this gateway does not have it. An added file is resumed when it is first used.
     pub fn file(&self, shared: &Shared, reference: FileRef) -> Result<Arc<OpenFile>> {
         let mut table = self.0.lock();
         if let Some(file) = table.get(&reference.holder, reference.id) {
@@ -120,7 +120,7 @@ impl Leases {
         }
     }
 
-    /// Closes files without their clients.
+    /// Revokes the leases of these files, and closes the files without their clients.
     pub async fn revoke(&self, files: Vec<Arc<OpenFile>>) {
         let close = |file: Arc<OpenFile>| async move {
             self.forget(&file);

@@ -9,7 +9,7 @@ use ozone_gateway::{BudgetSetting, Download, MemoryBudget, Upload};
 use ozone_metrics::Records;
 
 const SETTING: BudgetSetting = BudgetSetting::HDFS;
-/// HDFS clients do not retry a throttled write, and time out after 60 s.
+/// How long a transfer waits for memory. It is long, because HDFS clients do not retry a throttled write, but below their timeout of 60 s.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Clone)]

@@ -1,10 +1,10 @@
 //! One file that is being written through this gateway.
 //!
-//! If the Ozone Manager keeps its lease, this is only a cache: whichever gateway the client turns to resumes the file behind all
-//! that was acknowledged, and the client sends the rest again.
+//! If the Ozone Manager keeps the file's lease, this state is only a cache: any gateway that the client turns to resumes the file after the
+//! acknowledged data, and the client sends the rest again.
 //!
-//! One client can have several leases on a file in turn. A request that comes with a block names the epoch of its lease, and any
-//! other must ask the Ozone Manager before it relies on the cache.
+//! One client can have several leases on a file in turn. A request that comes with a block names the epoch of its lease. Any other request
+//! must ask the Ozone Manager before it relies on the cache.
 
 mod stream;
 
@@ -27,18 +27,18 @@ use crate::gateway::Shared;
 use crate::namespace::{Epoch, Opened, object_id_of};
 use crate::proto::Block;
 
-/// How the name of Hadoop's own client begins.
+/// The prefix of the client name of Hadoop's Java client.
 pub const JAVA_CLIENT: &str = "DFSClient_";
-/// Below a space quota, the length is reported whenever the file has grown by this fraction of the quota.
+/// Under a space quota, the length is reported to the Ozone Manager whenever the file has grown by the quota divided by this.
 const QUOTA_REPORTS: u64 = 256;
-/// How often one call resumes its file.
+/// The most times that one call resumes its file.
 const RESUMES_MAX: u32 = 3;
-/// The client learns why its write has failed from its next calls.
+/// How long a file without a writer is kept, so that the client's next calls can report why its write has failed.
 const FAILURE_LIFETIME: Duration = Duration::from_mins(1);
-/// The client may have closed the file at another gateway.
+/// How long an idle file that can be resumed is kept. The client may have closed it at another gateway.
 const IDLE_LIFETIME: Duration = Duration::from_mins(10);
 
-/// Who writes: the user, and the name that the client object has chosen.
+/// The holder of a lease: the user, and the name that the client object has chosen.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Holder {
     pub user: Arc<str>,
@@ -46,7 +46,7 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Hadoop's own client recovers from any number of failed pipelines, and so from the file's move to another gateway.
+    /// Whether this is Hadoop's Java client, which recovers from any number of failed pipelines, and so from the file's move to another gateway.
     pub fn is_hadoop(&self) -> bool {
         self.client.starts_with(JAVA_CLIENT)
     }
@@ -57,28 +57,28 @@ impl Holder {
 pub struct FileRef {
     pub holder: Holder,
     pub id: u64,
-    /// When it was opened.
+    /// The path of the file when it was opened.
     pub path: String,
-    /// Where it was then, if the Ozone Manager keeps its lease.
+    /// The location of the file at that time, if the Ozone Manager keeps its lease.
     pub leased: Option<Location>,
 }
 
 pub struct OpenFile {
     pub reference: FileRef,
-    /// Its data wait in this process until a stripe is full, so no other can continue it.
+    /// Whether the file's data wait in this process until a stripe is full, so that no other gateway can continue it.
     is_striped: AtomicBool,
-    /// Each data connection has a reference.
+    /// Counts the data connections, each of which holds a reference.
     connections: Arc<()>,
     state: Mutex<State>,
 }
 
 struct State {
     stream: Stream,
-    /// Of the lease that all this belongs to.
+    /// The epoch of the lease that this state belongs to.
     epoch: Option<Epoch>,
-    /// Its client has had a block, so the next may need no request to the Ozone Manager.
+    /// Whether the client has had a block. Its next block may then need no request to the Ozone Manager.
     has_block: bool,
-    /// The length at which the lease began, and which a stream without a block expects.
+    /// The length of the file when the lease began. A client that names no last block expects this length.
     start: u64,
     length: u64,
     is_synced: bool,
@@ -109,7 +109,7 @@ impl State {
     }
 }
 
-/// Whether it writes a new erasure-coded file. One that appends ends its block group at each hsync.
+/// Whether the writer creates a new erasure-coded file, and so buffers whole stripes. One that appends ends its block group at each hsync.
 fn is_buffered(writer: &KeyWriter) -> bool {
     matches!(writer.replication(), ReplicationConfig::Ec(_)) && !writer.supports_hsync()
 }
@@ -153,7 +153,7 @@ impl OpenFile {
         ))
     }
 
-    /// Remembers an error that resuming would not help with.
+    /// Records the client's activity, and fails the stream after an error that resuming the file would not overcome.
     fn note<T>(&self, state: &mut State, result: Result<T>) -> Result<T> {
         state.idle_since = Instant::now();
         if let Err(error) = &result
@@ -165,7 +165,7 @@ impl OpenFile {
         result
     }
 
-    /// Fails if the client cannot go on, at any gateway.
+    /// Fails if the client cannot continue the file at any gateway.
     pub fn check(&self, epoch: Option<Epoch>) -> Result<()> {
         let Ok(mut state) = self.state.try_lock() else { return Ok(()) };
         self.enter(&mut state, epoch)?;
@@ -180,7 +180,7 @@ impl OpenFile {
         }
     }
 
-    /// Rejects a request of an earlier lease, and forgets all for one that may be of a later lease.
+    /// Rejects a request of an earlier lease, and resets the state for a request that may belong to a later lease.
     fn enter(&self, state: &mut State, epoch: Option<Epoch>) -> Result<()> {
         if epoch.is_some() && epoch < state.epoch {
             return Err(self.lost());
@@ -192,7 +192,7 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Resumes the file, unless this gateway has it with `length` bytes. Returns whether it did.
+    /// Resumes the file, unless this gateway is writing it and has at least `length` bytes. Returns whether it has resumed the file.
     async fn hold(
         &self,
         shared: &Shared,
@@ -242,7 +242,7 @@ impl OpenFile {
         self.hold(shared, &mut *self.state.lock().await, epoch, position, false).await.map(drop)
     }
 
-    /// Takes a step, if the file ends with the client's `last` block. Returns its length, and the epoch.
+    /// Checks that the file ends with the client's `last` block, and takes a step. Returns the file's length and the epoch of its lease.
     pub async fn run(
         &self,
         shared: &Shared,
@@ -264,7 +264,7 @@ impl OpenFile {
             let start =
                 (last.is_none() && !matches!(step, Step::UpdateLength)).then_some(state.start);
             if let Some(expected) = expected.or(start).filter(|it| *it != state.length) {
-                // The cache may be of an earlier lease, which another gateway has closed.
+                // The cached state may belong to an earlier lease, which another gateway has closed.
                 if epoch.is_none() && !is_resumed && self.is_resumable() {
                     drop(state.stream.take());
                     continue;
@@ -290,8 +290,8 @@ impl OpenFile {
         }
     }
 
-    /// Updates the length that listings show. If the data connection is at another gateway, resuming the file here fails the write
-    /// there. So for other clients than Hadoop's, that gateway updates the length with each hsync.
+    /// Updates the length that listings show. If the data connection is at another gateway, resuming the file here fails the write there.
+    /// Only Hadoop's client recovers from that, so for other clients the gateway with the connection updates the length with each hsync.
     pub async fn update_length(&self, shared: &Shared) -> Result<()> {
         let FileRef { holder, id, leased, .. } = &self.reference;
         let may_resume = holder.is_hadoop() || Arc::strong_count(&self.connections) > 1;
@@ -315,7 +315,7 @@ impl OpenFile {
             },
             Step::UpdateLength => self.hsync(state, true).await,
             Step::Close => {
-                // A file without a mode keeps its id from its first hsync on. A retry of the close needs that id after a rename.
+                // A file without a mode keeps its id only from its first hsync on. A retry of the close needs that id after a rename.
                 if self.is_resumable() && state.start > 0 && state.length == state.start {
                     self.hsync(state, true).await?;
                 }
@@ -359,7 +359,7 @@ impl OpenFile {
     ) -> Result<()> {
         let state = &mut *self.state.lock().await;
         self.enter(state, epoch)?;
-        // It was resumed meanwhile, without the data that waited here.
+        // The file was resumed meanwhile, and has lost the data that were buffered here.
         if state.length < length {
             return Err(self.lost());
         }
@@ -389,7 +389,7 @@ impl OpenFile {
         self.state.try_lock().is_ok_and(|it| it.stream.writer().is_none())
     }
 
-    /// Whether it holds a share of the budget while it waits for its client.
+    /// Whether the file holds a share of the memory budget while it waits for its client.
     pub fn is_idle_with_memory(&self) -> bool {
         self.state.try_lock().is_ok_and(|it| {
             matches!(&it.stream, Stream::Writing(writer) if writer.holds_memory())
@@ -397,7 +397,7 @@ impl OpenFile {
         })
     }
 
-    /// Whether nothing is lost by forgetting it.
+    /// Whether the file can be dropped from the lease table without any loss.
     pub fn is_disposable(&self) -> bool {
         self.state.try_lock().is_ok_and(|it| match it.stream.writer() {
             Some(_) => self.is_resumable() && it.idle_since.elapsed() > IDLE_LIFETIME,
@@ -417,7 +417,8 @@ impl OpenFile {
         }
     }
 
-    /// Closes the file without its client, with the data that has arrived. A new erasure-coded file has promised nothing, and gets none.
+    /// Closes the file without its client, with the data that have arrived. A new erasure-coded file has promised no durability, so its
+    /// data are dropped.
     pub async fn revoke(&self) {
         let state = &mut *self.state.lock().await;
         let Some(writer) = state.stream.revoke().filter(|_| !self.is_striped()) else { return };

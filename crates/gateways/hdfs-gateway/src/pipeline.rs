@@ -1,7 +1,8 @@
-//! The blocks and pipelines that writers see. A block's pool names its file and lease, and its id its position, so any gateway understands it.
+//! The blocks and pipelines that writers see. A block's pool id names its file and lease, and its block id encodes its offset in the file,
+//! so any gateway understands it.
 //!
-//! A client writes to the first node of a pipeline, and after a failure goes on with the next. The gateway forwards nothing: the
-//! other nodes are a peer, and aliases of both.
+//! A client writes to the first node of a pipeline, and continues with the next one after a failure. The gateway forwards no data: the
+//! other nodes are a peer gateway, and aliases of both.
 
 use std::net::SocketAddr;
 
@@ -15,19 +16,20 @@ use crate::open_file::{FileRef, Holder, OpenFile};
 use crate::proto::{Block, BlockGrant, Datanode, LocatedBlock};
 
 const NODES: usize = 3;
-/// How the name of a client of `hdfs-native` begins. It tells nodes apart by address and port, so no alias can replace a failed one,
+/// The prefix of the client name of `hdfs-native`. That client identifies nodes by address and port, so no alias can replace a failed node,
 /// and it gives up at the first node that is down.
 const NATIVE_CLIENT: &str = "hdfs_native_client-";
-/// It asks for a replacement only once fewer than three are left. So it gets this many, which alternate between two gateways.
+/// The size of a pipeline for `hdfs-native`, which asks for a replacement only once fewer than three nodes are left.
+/// The nodes alternate between two gateways.
 const NATIVE_NODES: usize = 32;
 
 impl Block {
-    /// Its offset in the file.
+    /// The offset of the block in its file.
     pub fn start(&self) -> u64 {
         self.id.saturating_sub(1)
     }
 
-    /// The length of the file that ends with it; `None` for a block that a reader was given.
+    /// The length of a file that ends with this block; `None` for a block that was located for a reader.
     pub fn end(&self) -> Option<u64> {
         (self.pool != POOL).then(|| self.start().saturating_add(self.length()))
     }
@@ -36,7 +38,7 @@ impl Block {
         self.pool.split('/').nth(4)?.parse().ok()
     }
 
-    /// The file that it belongs to. The Ozone Manager checks that the holder has it.
+    /// The file that the block belongs to. The Ozone Manager checks that `holder` has its lease.
     pub fn file(&self, holder: Holder) -> Result<FileRef> {
         let mut parts = self.pool.split('/').skip(1);
         let id = parts.next().and_then(|it| it.parse().ok());
@@ -50,7 +52,7 @@ impl Block {
     }
 }
 
-/// A gateway under a name that no client has seen fail.
+/// Returns the same gateway under a new UUID, which no client has seen fail.
 fn alias(mut node: Datanode) -> Datanode {
     node.id.uuid += &format!("-{:x}", rand::random::<u32>());
     node
@@ -96,7 +98,7 @@ impl Shared {
         Ok(self.writable(block, holder, nodes, Some(self.instance)))
     }
 
-    /// With a `gateway`, only that one accepts the token.
+    /// Returns a block with a token for writing. If `gateway` is set, only that gateway accepts the token.
     pub fn writable(
         &self,
         block: Block,

@@ -1,7 +1,7 @@
 //! The one call of a DataNode's `ClientDatanodeProtocol` that readers need.
 //!
-//! The Go client asks for the length of the last block of every open file, although that is marked as complete. It sends the block as
-//! it was located, which is with all that was synced then.
+//! The Go client asks for the length of the last block of every open file, although that block is marked as complete. It sends the block as
+//! it was located, whose length covers all data that were synced then, so the reply repeats that length.
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! The writes or trims of a connection that wait for the cluster, so that its other requests need not. They are done one at a time, in order.
+//! A queue for the writes or trims of a connection that wait for the cluster, so that they do not block its other requests.
+//! They run one at a time, in order.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,13 +9,14 @@ use ozone_gateway::{MemoryBudget, Share};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// The queue depth of Linux's client. It leaves half of a connection's requests to the others.
+/// The most queued writes, which is the queue depth of Linux's client. It leaves half of a connection's request slots to other requests.
 const WRITES_MAX: usize = 128;
 const BYTES_MAX: u64 = 64 << 20;
-/// Writes wait when the disks are stuck, whose windows then hold half of the server's budget. The rest stays for reads and other disks.
+/// Backlogs may fill the server's budget up to this percentage. Writes queue up when disks are stuck, whose windows then hold half of the
+/// budget. The rest is left for reads and other disks.
 const BUDGET_PERCENT_MAX: u64 = 80;
 
-/// Does a write or a trim, and answers it.
+/// A future that performs a write or a trim, and replies to it.
 pub type Write<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 struct Unfinished {
@@ -26,7 +28,7 @@ struct Unfinished {
 pub struct Backlog<'a> {
     budget: &'a MemoryBudget,
     writes: Mutex<VecDeque<Write<'a>>>,
-    /// The write in progress, and those.
+    /// The write in progress, followed by the queued ones.
     unfinished: watch::Sender<VecDeque<Unfinished>>,
 }
 
@@ -46,7 +48,7 @@ impl<'a> Backlog<'a> {
             .any(|it| it.range.start < range.end && range.start < it.range.end)
     }
 
-    /// Queues a write. At a limit, this returns only when it and all earlier ones are done.
+    /// Queues a write. If that exceeds a limit, this returns only when the write and all earlier ones are done.
     pub async fn push(&self, range: Range<u64>, payload_bytes: u64, write: Write<'a>) {
         let (mut memory, mut fits) = (self.budget.share(), false);
         self.writes.lock().push_back(write);
@@ -66,7 +68,7 @@ impl<'a> Backlog<'a> {
         drop(self.unfinished.subscribe().wait_for(VecDeque::is_empty).await);
     }
 
-    /// Works until it is dropped.
+    /// Performs the queued writes until the future is dropped.
     pub async fn run(&self) {
         let mut unfinished = self.unfinished.subscribe();
         while unfinished.wait_for(|it| !it.is_empty()).await.is_ok() {

@@ -1,7 +1,7 @@
 //! The disks that this server has open.
 //!
 //! All connections of one user to one export share an open [`Disk`], so a flush on any of them covers the writes of all.
-//! Another user opens the disk with their own rights, as another server would.
+//! Another user opens the disk separately with their own permissions, as another server would.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ const RECOVERY_PAUSE: Duration = Duration::from_secs(2);
 /// The other end of a connection.
 pub struct Client {
     pub address: SocketAddr,
-    /// From its certificate. Without TLS, it has the rights of the server's own user.
+    /// The user from the client's certificate. Without TLS, the client has the permissions of the server's own user.
     pub user: Option<String>,
 }
 
@@ -71,15 +71,15 @@ struct Slot {
 
 #[derive(Default)]
 struct Users {
-    /// Connections that have the disk, or wait for it.
+    /// The number of connections that have the disk open, or wait for it.
     count: usize,
-    /// False while only the recovery of its journal has opened it.
+    /// Whether a client has attached. False while only the recovery of its journal has opened the disk.
     has_had_client: bool,
     /// Cancelled when a connection arrives, so that a close does not keep it waiting for compaction.
     hurry: CancellationToken,
 }
 
-/// The user with the export in its source bucket, and the id of the disk or snapshot, since names can come back.
+/// The user with the export's name in its source bucket, and the id of the disk or snapshot, since names can be reused.
 type SlotKey = (JournalOwner, String);
 
 pub struct Exports {
@@ -106,12 +106,12 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// Held during a write. The lock is fair, so a write that waits is not overtaken on another connection.
+    /// The lock that is held during a write. It is fair, so a waiting write is not overtaken by one on another connection.
     pub fn write_order(&self) -> &tokio::sync::Mutex<()> {
         &self.membership.slot.write_order
     }
 
-    /// The same for trims. They pass writes, which may wait for the space that they free.
+    /// The lock that is held during a trim. Trims overtake writes, because the writes may be waiting for the space that a trim frees.
     pub fn trim_order(&self) -> &tokio::sync::Mutex<()> {
         &self.membership.slot.trim_order
     }
@@ -233,7 +233,7 @@ impl Exports {
         attached
     }
 
-    /// The lookup checks the user's rights for each connection, also to a disk that is open.
+    /// Opens or joins an export. The lookup checks the user's permissions for each connection, even if the disk is already open.
     async fn try_attach(
         self: &Arc<Self>,
         user: Option<&str>,
@@ -265,7 +265,7 @@ impl Exports {
             if !disk.has_failed() {
                 return admitted.map(|()| Attachment { disk, membership });
             }
-            // Its connections keep the failed disk, and get errors.
+            // The failed disk gets a new slot. Its existing connections keep the old one, and get errors.
             self.slots.lock().retain(|_, other| !Arc::ptr_eq(other, &slot));
         }
     }

@@ -18,11 +18,12 @@ fn create(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// A journal must outlive only the process, and in memory it neither waits for a disk nor leaves decrypted data on one.
+/// Creates the default directory, in `/dev/shm`. A journal must outlive only the process, and in memory it neither waits for a disk nor
+/// leaves decrypted data on one.
 fn in_shared_memory() -> io::Result<PathBuf> {
     let path = PathBuf::from(format!("/dev/shm/ozone-nbd-{}", geteuid()));
     create(&path)?;
-    // Any user can create this name.
+    // Any user could have created this name first, so its owner and mode are checked.
     let found = fs::symlink_metadata(&path)?;
     if !found.is_dir() || found.uid() != geteuid().as_raw() || found.mode() & 0o022 != 0 {
         return Err(io::Error::other(format!("other users can write to {}", path.display())));
@@ -30,7 +31,7 @@ fn in_shared_memory() -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// Creates the directory of the server at `address`, so that the servers of one machine do not share one.
+/// Creates the journal directory of the server at `address`. Each server of a machine has its own. Returns `None` if there are no journals.
 pub fn prepare(setting: &str, address: SocketAddr) -> anyhow::Result<Option<PathBuf>> {
     let root = match setting {
         NONE => None,

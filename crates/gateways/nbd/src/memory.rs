@@ -1,16 +1,16 @@
 //! The memory of one connection's unanswered requests.
 //!
-//! One read is always served, so that clients which do not take their replies cannot stop others. Further reads need a share of the
-//! server's budget.
+//! One read per connection is always served, so that clients which do not read their replies cannot block others. Further reads need a
+//! share of the server's budget.
 
 use std::sync::Arc;
 
 use ozone_gateway::{MemoryBudget, Share};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-/// At this limit, no further request is read.
+/// The most bytes in flight. At this limit, no further request is read.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// What each request counts for at least, which bounds their number.
+/// The least that a request counts as, which bounds the number of requests.
 const REQUEST_BYTES_MIN: u32 = 256 << 10;
 /// A connection with more in flight gets memory only from the first half of the budget.
 const MODEST_BYTES_MAX: usize = 8 << 20;
@@ -21,7 +21,7 @@ pub struct ConnectionMemory {
     guaranteed_read: Arc<Semaphore>,
 }
 
-/// Held until the reply is sent.
+/// The memory of one request, which is held until the reply is sent.
 pub struct Reservation {
     _in_flight: OwnedSemaphorePermit,
     _share: Share,
@@ -35,7 +35,7 @@ impl ConnectionMemory {
         Self { budget: budget.clone(), in_flight, guaranteed_read }
     }
 
-    /// For a request whose reply has so many bytes of data. It waits only for replies of this connection.
+    /// Reserves memory for a request whose reply has `bytes` of data. This waits only for replies of the same connection.
     pub async fn reserve(&self, bytes: u32) -> Result<Reservation, AcquireError> {
         let in_flight =
             Arc::clone(&self.in_flight).acquire_many_owned(bytes.max(REQUEST_BYTES_MIN)).await?;

@@ -27,7 +27,7 @@ pub type HangupProbe = Box<dyn Fn() -> bool + Send + Sync>;
 /// The tasks of a server.
 #[derive(Clone, Default)]
 pub(crate) struct Tasks {
-    /// Cancelled when they should finish.
+    /// Cancelled when the tasks should finish.
     pub stop: CancellationToken,
     abort: CancellationToken,
     tracker: TaskTracker,
@@ -54,7 +54,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// One without TLS and audit log, for simulations. It begins to recover the `journals` in that directory.
+    /// Starts a service without TLS and audit log, for simulations. It begins to recover the journals in the directory `journals`.
     ///
     /// # Errors
     /// The directory cannot be read.

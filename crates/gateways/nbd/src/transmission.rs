@@ -1,11 +1,11 @@
 //! Serves the requests of one connection.
 //!
-//! Writes only go to memory, so they are done in the order of their arrival, without a task. Whatever waits for the
-//! cluster gets a task, and its reply may overtake others. Writes that have to wait, as on full datanodes, keep their order in a
-//! [`Backlog`]. Trims of other ranges pass them, since they may free the space. Trims that have to wait get a backlog of their own.
+//! Writes only go to memory, so they run in the order of their arrival, without a task. A request that waits for the cluster gets a task,
+//! and its reply may overtake others. Writes that have to wait, as on full datanodes, keep their order in a [`Backlog`]. Trims of other
+//! ranges overtake them, since they may free the space. Trims that have to wait get a backlog of their own.
 //!
-//! A client that abandons a connection sends its writes again on another one. So the unanswered writes of a closed connection are
-//! dropped, unless they end in a disconnect request: done late, they would overwrite newer data.
+//! A client that abandons a connection sends its writes again on another one. So the unanswered writes of a closed connection are dropped,
+//! unless a disconnect request follows them: if they ran late, they would overwrite newer data.
 
 use std::io;
 use std::pin::pin;
@@ -28,11 +28,11 @@ use crate::service::{HangupProbe, Service};
 use crate::wire::{self, Command, Errno, Outcome, Request, command_flag};
 
 const SOCKET_BUFFER_BYTES: usize = 128 << 10;
-/// More than the buffers of a socket hold.
+/// The most bytes that are read from a closed connection. This is more than the buffers of a socket hold.
 const UNREAD_BYTES_MAX: u64 = 64 << 20;
 const HANGUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// A client may have abandoned a write that has waited this long. The end of its connection is then stuck behind its unsent
-/// requests, and shows only in the reset that the reply provokes.
+/// A client may have abandoned a write that has waited this long. The close of its connection is then stuck behind its unsent requests, and
+/// shows only in the TCP reset that the reply provokes.
 const LATE: Duration = Duration::from_secs(1);
 /// A write that takes longer goes to the backlog. This is less than [`LATE`], so that the requests behind it are not abandoned ones.
 const BACKLOG_AFTER: Duration = Duration::from_millis(250);
@@ -49,7 +49,7 @@ struct Connection {
     ended: CancellationToken,
     disk: Arc<Disk>,
     metrics: Arc<Metrics>,
-    /// Bounded by the permits in the replies.
+    /// The replies to send. The reservations that they hold bound the queue.
     replies: mpsc::UnboundedSender<Reply>,
     is_structured: bool,
     has_block_status: bool,
@@ -73,18 +73,18 @@ struct Receiver<'a, 'b> {
     input: BufReader<Box<dyn AsyncRead + Unpin + Send>>,
 }
 
-/// Does the writes and trims of a connection.
+/// Performs the writes and trims of a connection.
 struct Writer<'a> {
     connection: Arc<Connection>,
     attachment: &'a Attachment,
     has_hung_up: HangupProbe,
-    /// Cancelled when a write has found the connection closed. It goes on only if the client `disconnects`.
+    /// Cancelled when a write has found the connection closed. The write continues only once `disconnects` is cancelled.
     closed: CancellationToken,
     /// Cancelled when the receiver has found a disconnect request.
     disconnects: CancellationToken,
 }
 
-/// Returns when the client has disconnected, or is to connect again, and the requests in progress are answered.
+/// Serves a connection. Returns when the client has disconnected or must reconnect, and the requests in progress are answered.
 pub async fn serve(
     service: &Service,
     session: Session,
@@ -98,7 +98,7 @@ pub async fn serve(
     let (_guard, reconnect) = (ended.clone().drop_guard(), disk.reconnect_requested());
     let connection =
         Arc::new(Connection { ended, disk, metrics, replies, is_structured, has_block_status });
-    // This owns the connection, since `send` ends only when that is dropped.
+    // This future owns the `Connection`, because `send` ends only when that is dropped.
     let receive = async {
         let (closed, disconnects) = Default::default();
         let writer =
@@ -188,7 +188,7 @@ impl Receiver<'_, '_> {
                 self.writer.disconnects.cancel();
                 self.backlog.drained().await;
                 self.trims.drained().await;
-                // Its next connection may go to another server. No error can be reported any more.
+                // Flush, because the client's next connection may go to another server. An error can no longer be reported.
                 let _ = self.connection.disk.flush().await;
                 return Ok(());
             }
@@ -258,7 +258,7 @@ impl Receiver<'_, '_> {
         Ok(work.await)
     }
 
-    /// After a hangup, fails unless the client has asked to disconnect, which obliges the server to do its earlier requests.
+    /// After a hangup, fails unless the client has sent a disconnect request, which obliges the server to perform the earlier requests.
     async fn require_disconnect(&mut self) -> io::Result<()> {
         let mut unread = Vec::new();
         // A reset, or the end of TLS without a notification, still leaves what was read before.
@@ -316,7 +316,7 @@ async fn write_unless_closed(
         attachment.disk.zero(request.offset, request.length.into()).await
     });
     loop {
-        // Checked before each step of the write, and regularly while it waits.
+        // The connection is checked before each step of the write, and regularly while the write waits.
         let checked = std::future::poll_fn(|context| match has_hung_up() {
             true => std::task::Poll::Ready(None),
             false => write.as_mut().poll(context).map(Some),
@@ -368,7 +368,7 @@ impl Connection {
         let has_failed = matches!(outcome, Outcome::Failed(..));
         self.metrics.record(&call.request, call.started.elapsed(), has_failed);
         let (head, data) = wire::reply(&call.request, outcome, self.is_structured);
-        // It fails only if the connection is broken.
+        // Sending fails only if the connection is broken.
         let _ = self.replies.send(Reply { head, data, _memory: call.memory });
     }
 }

@@ -74,12 +74,12 @@ impl MemoryBudget {
         self.0.waiting.get() > 0
     }
 
-    /// Whether the shares take more than `percent` of it.
+    /// Whether more than `percent` of the budget is in use.
     pub fn is_used_above(&self, percent: u64) -> bool {
         self.used_bytes() * 100 > self.limit_bytes() * percent
     }
 
-    /// Capped at the whole budget, so that a larger transfer can still run.
+    /// Converts bytes to permits. The result is capped at the whole budget, so that a larger transfer can still run.
     fn units(&self, bytes: u64) -> u32 {
         u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).min(self.0.units)
     }
@@ -100,7 +100,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl Share {
-    /// The budget that it is a part of.
+    /// The budget that this share belongs to.
     pub fn budget(&self) -> &MemoryBudget {
         &self.budget
     }
@@ -128,7 +128,7 @@ impl Share {
         true
     }
 
-    /// Grows to `bytes`. If that takes a wait, it first releases what it has.
+    /// Grows to `bytes`. If that requires a wait, the share is released first, so that transfers cannot deadlock.
     pub(crate) async fn acquire(&mut self, bytes: u64, timeout: Duration) -> io::Result<()> {
         if self.covers(bytes) || self.try_grow(bytes, 100) {
             return Ok(());
@@ -146,7 +146,7 @@ impl Share {
         Ok(())
     }
 
-    /// Releases what it has beyond `bytes`.
+    /// Shrinks the share to at most `bytes`.
     pub fn shrink(&mut self, bytes: u64) {
         let spare = self.units.saturating_sub(self.budget.units(bytes));
         self.units -= spare;

@@ -1,6 +1,6 @@
 //! A download that reads ahead only while its client is fast and memory is free.
 //!
-//! The response to a stalled client is not polled, so a task watches each download that reads ahead.
+//! The response to a stalled client is not polled, so a separate task watches each download that reads ahead.
 
 use std::num::NonZeroU64;
 use std::sync::{Arc, Weak};
@@ -16,13 +16,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{CHECK_INTERVAL, Share};
 
-/// What a download without read-ahead fetches at a time.
+/// The bytes that a narrow download, which is one without read-ahead, fetches at a time.
 const NARROW_PIECE_BYTES: NonZeroU64 = NonZeroU64::new(256 << 10).unwrap();
-/// It holds at most four such pieces.
+/// The share of a narrow download, which holds at most four pieces.
 pub(crate) const NARROW_SHARE_BYTES: u64 = 4 * NARROW_PIECE_BYTES.get();
 const READ_AHEAD_PERCENT_MAX: u64 = 50;
 const BUSY_PERCENT: u64 = 25;
-/// A client is slow if it takes this long for a chunk. What was read ahead must be fetched again, so an idle gateway is more patient.
+/// A client is slow if it takes this long for a chunk. Data that were read ahead must then be fetched again, so an idle gateway waits
+/// longer than a busy one.
 const SLOW_CHUNK: Duration = Duration::from_secs(4);
 const SLOW_CHUNK_WHEN_BUSY: Duration = Duration::from_secs(1);
 
@@ -30,7 +31,7 @@ const SLOW_CHUNK_WHEN_BUSY: Duration = Duration::from_secs(1);
 pub struct Download(Size);
 
 enum Size {
-    /// The connection limit bounds the memory of small objects.
+    /// A small object needs no share, because the connection limit bounds its memory.
     Small(Box<KeyReader>),
     Large(Box<KeySummary>, Arc<Mutex<State>>),
 }
@@ -39,14 +40,14 @@ struct State {
     reader: KeyReader,
     share: Share,
     chunk_bytes: u64,
-    /// The chunks read ahead, and the one that is being sent.
+    /// The memory for read-ahead: the chunks that are read ahead, and the one that is being sent.
     window_bytes: u64,
     remaining_bytes: u64,
-    /// Present while it reads ahead.
+    /// The task that detects a slow client. It is present while the download reads ahead.
     watcher: Option<AbortOnDropHandle<()>>,
     /// When the client got its last piece.
     returned: Instant,
-    /// The time spent waiting for the client, and what it has taken in that time.
+    /// The time spent waiting for the client. `sent_bytes` is what the client has received in that time.
     waited: Duration,
     sent_bytes: u64,
 }
@@ -64,7 +65,7 @@ impl AsRef<[u8]> for Piece {
 }
 
 impl Download {
-    /// Enlarges `share` for a reader that has not begun.
+    /// Wraps a reader that has not begun, and enlarges `share` for it.
     ///
     /// # Errors
     /// The wait for memory timed out (`OutOfMemory`).
@@ -133,7 +134,7 @@ impl Download {
         Ok(piece)
     }
 
-    /// Makes `data` keep the share, because the last piece of a response outlives its download.
+    /// Ties the download's share to `data`, because the last piece of a response outlives its download.
     pub fn attach(&self, data: Bytes) -> Bytes {
         match &self.0 {
             Size::Small(_) => data,
@@ -174,7 +175,7 @@ impl State {
             >= if is_busy { SLOW_CHUNK_WHEN_BUSY } else { SLOW_CHUNK }
         {
             self.reader.restart(Some(NARROW_PIECE_BYTES));
-            // The connection still has the last chunk.
+            // The share keeps covering the last chunk, which the connection still holds.
             self.share.shrink(self.chunk_bytes + NARROW_SHARE_BYTES);
             (self.watcher, self.sent_bytes) = (None, 0);
         }
@@ -185,7 +186,7 @@ async fn watch(download: Weak<Mutex<State>>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(download) = download.upgrade() else { return };
-        // It is locked while it waits for datanodes.
+        // The download is locked while it waits for datanodes, and then its client is not the slow side.
         if let Ok(mut state) = download.try_lock() {
             state.narrow_if_slow();
         }

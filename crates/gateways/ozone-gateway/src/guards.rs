@@ -1,4 +1,4 @@
-//! Follows the guards of S3 access that the Ozone Managers store.
+//! Tracks the guards of S3 access, which the Ozone Managers store: whether access control and the single account are in force.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,7 @@ use crate::Refresher;
 
 /// How long a change of the guards can go unnoticed.
 const KEPT: Duration = Duration::from_secs(1);
-/// The same for an Ozone Manager that has no guards, since Java Ozone logs every such call.
+/// The lifetime of the answer that an Ozone Manager has no guards. It is longer, since Java Ozone logs every such call.
 const KEPT_UNSUPPORTED: Duration = Duration::from_secs(10);
 /// How long a former administrator keeps that role, as with a revoked access key.
 const ADMINISTRATORS_KEPT: Duration = Duration::from_secs(10);
@@ -28,11 +28,11 @@ const STORE_UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct State {
-    /// With the time of the request for them, and how long they are valid from then.
+    /// The last known guards, the time when they were requested, and how long they are valid from then.
     known: Option<(Guards, Instant, Duration)>,
     is_refreshing: bool,
     uses_ranger: bool,
-    /// What the cluster should store and does not.
+    /// A change that the cluster should store, but has not stored yet.
     unstored: Option<Change>,
     administrators: HashMap<String, (Instant, bool)>,
 }
@@ -51,12 +51,12 @@ fn enabling() -> Change {
     change
 }
 
-/// The mode of one gateway or console. An idle one sends no requests.
+/// A cache of the guards, from which a gateway or console gets its mode. An idle watch sends no requests.
 #[derive(Clone)]
 pub struct GuardWatch(Arc<Inner>);
 
 impl GuardWatch {
-    /// `client` has the daemon's own identity.
+    /// Creates a watch. `client` has the daemon's own identity.
     ///
     /// # Errors
     /// `ozonide.s3.access.control` is malformed.
@@ -80,7 +80,7 @@ impl GuardWatch {
         self.0.setting
     }
 
-    /// The mode that [`Self::current`] has returned last; the strictest before that.
+    /// The mode that [`Self::current`] has last returned, or the strictest mode before its first call.
     pub fn known(&self) -> Mode {
         if let Some((guards, ..)) = &self.state().known {
             return guards.mode(self.0.setting);
@@ -110,7 +110,7 @@ impl GuardWatch {
         Ok(self.known())
     }
 
-    /// Refreshes ahead of the expiry, so that the requests of a busy gateway never wait.
+    /// Returns the cached mode unless it has expired. It starts a refresh ahead of the expiry, so that the requests of a busy gateway never wait.
     fn fresh(&self) -> Option<Mode> {
         let mut state = self.state();
         let (guards, asked, kept) = state.known.as_ref()?;
@@ -118,7 +118,7 @@ impl GuardWatch {
         if left < KEPT / 2 && !std::mem::replace(&mut state.is_refreshing, true) {
             let watch = self.clone();
             tokio::spawn(async move {
-                // After a failure, the next request asks itself and reports the error.
+                // The error is dropped: once the entry has expired, a request makes its own lookup and reports the error.
                 drop(watch.refresh().await);
                 watch.state().is_refreshing = false;
             });
@@ -126,7 +126,7 @@ impl GuardWatch {
         Some(mode)
     }
 
-    /// An Ozone Manager without guards is asked only when its answer has expired.
+    /// Refreshes the guards, except that an Ozone Manager without guards is asked again only when its answer is about to expire.
     async fn refresh_unless_unsupported(self) -> Result<(), ClientError> {
         let known = self
             .state()
@@ -152,7 +152,7 @@ impl GuardWatch {
             state.uses_ranger = found.uses_ranger;
         }
         let (guards, kept) = match found.guards {
-            // An older member leads for now.
+            // The leader runs a release without guards, so the known ones stay in force.
             None => (before, KEPT_UNSUPPORTED),
             Some(stored) => match stored.lacking(&before) {
                 Some(lost) if stored.changed < before.changed => {
@@ -227,13 +227,13 @@ impl GuardWatch {
         GuardKeeper { watch: self, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// What the heartbeats of an S3 gateway tell `ozone admin status`.
+    /// What the heartbeats of an S3 gateway report to `ozone admin status`.
     pub fn advertisement(&self, is_secure: bool) -> Vec<u8> {
         om_proto::guards::Advertisement::encoded(self.0.setting, is_secure)
     }
 }
 
-/// A watch that stores what the cluster lacks.
+/// A watch with a background task that stores the guards which the cluster lacks.
 pub struct GuardKeeper {
     /// The watch itself.
     pub watch: GuardWatch,

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// For an Ozone Manager that lacks the method, since it logs every such call.
+/// The interval for an Ozone Manager that lacks the method. It is long, because that logs every such call.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -33,13 +33,14 @@ impl Heartbeats {
         UNENFORCED_SETTINGS.get_or_init(|| positions);
     }
 
-    /// For a gateway that serves its clients at `address`.
+    /// Starts the heartbeats of a gateway that serves its clients at `address`.
     pub fn start(om: &OmClient, kind: Kind, address: SocketAddr) -> Self {
         Self::advertising(om, kind, address, Vec::new(), false)
     }
 
-    /// As [`Self::start`], with what the other gateways of its kind need to know.
-    /// If it `is_routed_to`, clients reach it only while the leader hears it, so it notices an upgraded member at once.
+    /// As [`Self::start`], with an `advertisement` of what the other gateways of its kind need to know.
+    /// `is_routed_to` means that clients reach the gateway only while the leader receives its heartbeats. It then keeps the normal interval
+    /// for members that lack the method, and so notices their upgrade at once.
     pub fn advertising(
         om: &OmClient,
         kind: Kind,
@@ -76,7 +77,7 @@ impl Heartbeats {
     }
 }
 
-/// Also reports to the members that the responses name.
+/// Sends heartbeats to each member, including those that later responses name.
 async fn run_all(om: OmClient, gateway: Gateway, unsupported_interval: Duration) {
     let mut running = FuturesUnordered::new();
     loop {

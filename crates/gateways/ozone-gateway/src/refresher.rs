@@ -1,5 +1,5 @@
 //! Repeats the lookups of a short-lived cache before its entries expire, so that a request after a pause does not wait for a distant
-//! Ozone Manager. On a short link it does nothing, and an idle gateway falls silent after a minute.
+//! Ozone Manager. It does nothing if lookups are fast, and an idle gateway stops refreshing after a minute.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
-/// A quicker lookup is not worth repeating.
+/// Only a lookup that takes at least this long is repeated in the background.
 const SLOW_LOOKUP: Duration = Duration::from_millis(4);
 /// How long an entry is refreshed after its last use.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
@@ -21,14 +21,14 @@ pub struct Refresher(Arc<Inner>);
 
 struct Inner {
     lifetime: Duration,
-    /// The entries that have a task.
+    /// The time of the last use of each entry that has a refresh task.
     last_uses: Mutex<HashMap<String, Instant>>,
-    /// Whether there are any. It spares other requests the lock.
+    /// Whether any entry has a refresh task. If not, requests need not take the lock.
     is_active: AtomicBool,
 }
 
 impl Refresher {
-    /// The entries expire `lifetime` after their lookup has begun.
+    /// Creates a refresher for entries that expire `lifetime` after their lookup has begun.
     pub fn new(lifetime: Duration) -> Self {
         Self(Arc::new(Inner { lifetime, last_uses: Mutex::default(), is_active: false.into() }))
     }
@@ -37,7 +37,7 @@ impl Refresher {
         self.0.last_uses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Call this when a request has found the entry in the cache.
+    /// Records that a request has found the entry in the cache.
     pub fn note_use(&self, name: &str) {
         if self.0.is_active.load(Relaxed)
             && let Some(last_use) = self.last_uses().get_mut(name)
@@ -49,7 +49,7 @@ impl Refresher {
     /// Calls `look_up`, which must also store its result in the cache. If that is slow, it is repeated in the background.
     ///
     /// # Errors
-    /// That of the first lookup. A later one ends the repetitions, so the entry expires and the next request sees the error.
+    /// The first lookup has failed. A later failure ends the repetitions, so the entry expires and the next request sees the error.
     pub async fn load<T, E, F>(
         &self,
         name: &str,
@@ -106,7 +106,7 @@ mod tests {
 
     const LIFETIME: Duration = Duration::from_secs(1);
 
-    /// Loads an entry, and returns when its lookups have begun. The lookup with the number `failing` fails.
+    /// Loads an entry, and returns the start times of its lookups. The lookup with the number `failing` fails.
     async fn loaded(
         refresher: &Refresher,
         latency: Duration,

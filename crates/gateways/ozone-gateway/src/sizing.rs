@@ -2,13 +2,13 @@
 
 use ozone_config::{ConfigError, Configuration};
 
-/// No default is smaller. It holds a stripe of the widest erasure code.
+/// The smallest default. It holds a stripe of the widest erasure code.
 const DEFAULT_BYTES_MIN: u64 = 16 << 20;
 
 /// The setting for the memory budget of one kind of gateway.
 #[derive(Clone, Copy, Debug)]
 pub struct BudgetSetting {
-    /// Its configuration key.
+    /// The configuration key of the setting.
     pub key: &'static str,
     bytes_min: u64,
     default_bytes_max: u64,
@@ -21,16 +21,16 @@ pub fn process_budget_bytes() -> u64 {
 }
 
 impl BudgetSetting {
-    /// The S3 gateway's, which also holds XML and JSON bodies.
+    /// The budget of the S3 gateway, which also covers XML and JSON bodies.
     pub const S3: Self =
         Self { key: "ozonide.s3.memory.max", bytes_min: 32 << 20, default_bytes_max: 4 << 30 };
-    /// That of each gateway for `hdfs://` or WebHDFS.
+    /// The budget of each gateway for `hdfs://` or WebHDFS.
     pub const HDFS: Self =
         Self { key: "ozonide.hdfs.memory.max", bytes_min: 16 << 20, default_bytes_max: 4 << 30 };
-    /// The NBD server's. Its connections make progress without any.
+    /// The budget of the NBD server. It may be 0, because connections make progress without a share.
     pub const NBD: Self =
         Self { key: "ozonide.nbd.memory.max", bytes_min: 0, default_bytes_max: 1 << 30 };
-    /// The console's.
+    /// The budget of the console.
     pub const CONSOLE: Self =
         Self { key: "ozonide.recon.memory.max", bytes_min: 16 << 20, default_bytes_max: 2 << 30 };
 

@@ -26,30 +26,30 @@ use tokio::time::Instant;
 use crate::download::NARROW_SHARE_BYTES;
 use crate::{MemoryBudget, Share};
 
-/// How often an upload that waits for its client looks at the budget. While other transfers wait for memory, a client is slow if
-/// a unit takes this long.
+/// How often an upload that waits for its client checks the budget. While other transfers wait for memory, a client is slow if a unit takes
+/// this long.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Otherwise a client is slow if a unit takes this long.
+/// While no transfer waits for memory, a client is slow if a unit takes this long.
 const SLOW_UNIT: Duration = Duration::from_secs(1);
-/// How long an upload that has begun waits for memory. Failing it would waste what it has written.
+/// How long an upload that has begun waits for memory. It is long, because a failure would waste what the upload has written.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(50);
-/// The rest of the budget is for the first unit of each transfer.
+/// Windows may fill the budget up to this percentage. The rest is for the first unit of each transfer.
 const WINDOW_PERCENT_MAX: u64 = 75;
 const SCARCE_PERCENT: u64 = 50;
-/// Writing out an incomplete stripe ends its block group, and each group adds to the key's metadata.
+/// The most incomplete stripes that one upload writes out. Each ends its block group, and each group adds to the key's metadata.
 const SHORT_GROUPS_MAX: u32 = 32;
 
 /// Where an [`Upload`] writes. See the methods of [`KeyWriter`].
 pub trait Sink: Send {
-    /// Decides the size of a unit.
+    /// The replication config, which decides the size of a unit.
     fn replication(&self) -> ReplicationConfig;
     /// The length of the incomplete unit.
     fn gathered_bytes(&self) -> u64;
     /// Appends data.
     fn write(&mut self, data: Bytes) -> impl Future<Output = Result<(), ClientError>> + Send;
-    /// Frees the complete units.
+    /// Writes out the complete units, which frees their memory.
     fn flush(&mut self) -> impl Future<Output = Result<(), ClientError>> + Send;
-    /// Frees the incomplete unit as well.
+    /// Writes out the incomplete unit as well.
     fn flush_gathered(&mut self) -> impl Future<Output = Result<(), ClientError>> + Send;
 }
 
@@ -82,19 +82,19 @@ pub struct Upload<W = KeyWriter> {
     blocks: BlockSettings,
     /// The announced length.
     length: u64,
-    /// What the writer may still hold of the data.
+    /// The bytes of data that the writer may still hold.
     held_bytes: u64,
-    /// What a copy keeps to its end.
+    /// The share that a copy keeps until it ends; see [`Self::reserve_for_copy`].
     pinned_bytes: u64,
     timeout: Duration,
-    /// The time spent waiting for the client, and what it has sent in that time: less than a unit.
+    /// The time spent waiting for the client. `received_bytes` is what the client has sent in that time, which is less than a unit.
     waited: Duration,
     received_bytes: u64,
     short_groups: u32,
 }
 
 impl<W: Sink> Upload<W> {
-    /// Reserves nothing yet. `length` is the size with which the key was opened, or 0 if that is unknown.
+    /// Wraps a writer, without reserving memory yet. `length` is the size with which the key was opened, or 0 if that is unknown.
     pub fn new(writer: W, budget: &MemoryBudget, blocks: &BlockSettings, length: u64) -> Self {
         Self {
             writer,
@@ -192,7 +192,7 @@ impl<W: Sink> Upload<W> {
         }
     }
 
-    /// Whether it has a share of the budget.
+    /// Whether the upload has a share of the budget.
     pub fn holds_memory(&self) -> bool {
         self.share.bytes() > 0
     }
@@ -243,7 +243,7 @@ impl<W: Sink> Upload<W> {
         bytes.max(1)
     }
 
-    /// The memory of a writer that holds so much data. It allocates whole units.
+    /// The memory that a writer needs to hold `bytes` of data. It allocates whole units.
     fn memory_for(&self, bytes: u64) -> u64 {
         if bytes < SHORT_CHUNK_BYTES as u64 {
             return 0;

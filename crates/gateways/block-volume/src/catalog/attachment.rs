@@ -1,4 +1,4 @@
-//! Tokens, which give a disk to one machine.
+//! Attaching and detaching. An attachment has a token, which gives one machine the right to write a disk.
 
 use tokio::time::sleep;
 
@@ -12,8 +12,8 @@ use crate::format::{self, Control};
 use crate::layout::Directory;
 
 impl Disks {
-    /// Returns a token, without which the disk can never be written again. A disk that is attached or in use needs `force`.
-    /// Once this returns, no earlier client can change it.
+    /// Attaches a disk and returns the new token. From then on, clients can write the disk only with a token.
+    /// A disk that is attached or in use needs `force`. Once this returns, no earlier client can change the disk.
     pub async fn attach(&self, name: &str, force: bool) -> Result<Token> {
         let (directory, token) =
             (Directory::find(&self.store, name).await?, Token(format::random_number()));
@@ -23,11 +23,11 @@ impl Disks {
         Ok(token)
     }
 
-    /// Gives a token back, once its client has disconnected.
+    /// Ends the attachment of `token`, once its client has disconnected.
     pub async fn detach(&self, name: &str, token: Token) -> Result<()> {
         let directory = Directory::find(&self.store, name).await?;
         control::read(&directory).await?.check_token(name, token)?;
-        // The check that counts is the one below.
+        // This wait only gives the server time to release the disk. The conditional update below decides.
         let is_claimed = await_release(&directory).await.is_err();
         if is_claimed && !control::withdraw_claim(&directory, token).await?.is_in_use {
             sleep(CLAIM_TIMEOUT).await;
@@ -42,7 +42,7 @@ impl Disks {
             Ok(Control { token: None, ..key.control })
         };
         control::update(&directory, detach).await?;
-        // Its server may only have been slow.
+        // The server may be slow rather than dead, so it is fenced.
         if is_claimed {
             Exclusive::take(&directory, false, None).await?.close().await
         } else {

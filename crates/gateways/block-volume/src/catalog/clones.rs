@@ -16,7 +16,7 @@ use crate::pins::{self, CLONES};
 use crate::store::{Identity, Put};
 use crate::{garbage, reading, replay};
 
-/// A clone's hold on its parent.
+/// A clone's pin on its parent, which keeps the shared log keys from being deleted.
 pub struct ClonePin {
     pub key: String,
     /// The first name of the clone.
@@ -35,7 +35,7 @@ pub async fn pins_of(parent: &Directory) -> Result<Vec<ClonePin>> {
         if let Some((home, id)) = name.split_once('@') {
             found.push(ClonePin { key, home: home.to_owned(), id: id.to_owned() });
         } else if let Some(object) = optional(parent.store.get(&key).await)? {
-            // In data format 4, only its content has the id.
+            // In data format 4, the clone's id is in the content of the pin and not in its name.
             found.push(ClonePin {
                 id: format::decode::<Pin>(&key, &object.data)?.id,
                 key,
@@ -46,14 +46,14 @@ pub async fn pins_of(parent: &Directory) -> Result<Vec<ClonePin>> {
     Ok(found)
 }
 
-/// The map of a parent as the first checkpoint of its clone.
+/// Turns the extent map of a parent into the first checkpoint of its clone.
 pub fn inherited(mut image: Checkpoint) -> Checkpoint {
     image.segments.iter_mut().for_each(|segment| segment.origin = segment.origin.saturating_add(1));
     (image.extent_ages, image.lineage) = Default::default();
     Checkpoint { next: 0, attachment: 0, fences: Vec::new(), last: None, journaled: None, ..image }
 }
 
-/// The ancestors' keys that a disk, its snapshots and its clones refer to. No others can be needed later.
+/// Returns the ancestors' log keys that a disk, its snapshots and its clones refer to. The disk can never need any other key of its ancestors.
 pub async fn inherited_segments(directory: &Directory) -> Result<BTreeMap<SegmentId, Identity>> {
     loop {
         let image = replay::load(directory).await?;
@@ -74,9 +74,9 @@ pub async fn inherited_segments(directory: &Directory) -> Result<BTreeMap<Segmen
     }
 }
 
-/// Those of [`inherited_segments`] of which a clone has no copy.
+/// Returns the [`inherited_segments`] of which a clone has no copy yet.
 async fn shared_segments(directory: &Directory) -> Result<BTreeMap<SegmentId, Identity>> {
-    // Listed first, since its writer deletes the copies that are no longer needed.
+    // The copies are listed first, because the clone's writer deletes those that are no longer needed.
     let copies = directory.stored_segments().await?;
     let mut segments = inherited_segments(directory).await?;
     for (copied, _) in copies {
@@ -85,18 +85,19 @@ async fn shared_segments(directory: &Directory) -> Result<BTreeMap<SegmentId, Id
     Ok(segments)
 }
 
-/// Whether a clone is flattened, and needs nothing of its ancestors. It does again after one of its own clones was restored.
+/// Whether a clone is flattened and needs nothing of its ancestors. A flattened clone can need them again after one of its own clones was restored.
 async fn is_independent(clone: &Directory) -> Result<bool> {
     Ok(control::read(clone).await?.control.is_flat && shared_segments(clone).await?.is_empty())
 }
 
-/// Whether `holder` has the pin of a clone only because it is a copy of the clone's parent. A parent that was moved has left no data.
+/// Whether `holder` has the pin of a clone only because it is a copy of the clone's parent.
+/// If the parent's path has no checkpoint, the parent was moved rather than copied, and the pin is still needed.
 async fn has_other_parent(clone: &Directory, holder: &Directory) -> Result<bool> {
     let Some(parent) = clone.parent().filter(|it| it.path != holder.path) else { return Ok(false) };
     Ok(parent.newest_checkpoint().await?.is_some())
 }
 
-/// In doubt, it does.
+/// Whether a clone needs its pin in `holder`. A check that fails counts as yes.
 async fn relies_on(clone: &Directory, holder: &Directory) -> bool {
     has_other_parent(clone, holder).await != Ok(true) && is_independent(clone).await != Ok(true)
 }
@@ -140,7 +141,7 @@ impl Disks {
         }
     }
 
-    /// The disks that rely on a disk's pins. A pin whose clone is not found gives that clone's first name.
+    /// Returns the names of the clones that rely on pins in `parent`. A clone that is not found is listed under its first name.
     pub(super) async fn clone_names(&self, parent: &Directory) -> Result<Vec<String>> {
         let (mut names, mut scanned) = (Vec::new(), None);
         for pin in pins_of(parent).await? {
@@ -170,7 +171,8 @@ impl Disks {
         Ok(names)
     }
 
-    /// Gives a key-by-key copy the pin that it needs, and removes those of the original's clones.
+    /// Prepares a disk that may be a key-by-key copy: removes the pins that belong to clones of the original, and restores the disk's own
+    /// pin on its parent.
     pub(super) async fn adopt(&self, directory: &Directory) -> Result<()> {
         if !directory.is_legacy() && directory.header.home != directory.home() {
             let disks = self.scan().await?.0;
@@ -185,8 +187,8 @@ impl Disks {
         pin_again(directory).await
     }
 
-    /// Copies what a clone, its snapshots and its own clones share with its parent, which can then be deleted. It does not disturb
-    /// their clients, and continues where an interrupted call has stopped.
+    /// Copies the data that a clone, its snapshots and its own clones share with its parent, which can then be deleted.
+    /// Flattening does not disturb clients, and continues where an interrupted call has stopped.
     pub async fn flatten(&self, name: &str) -> Result<()> {
         let directory = &Directory::find(&self.store, name).await?;
         if directory.parent().is_none() {
@@ -222,7 +224,7 @@ impl Disks {
         self.unpin(directory).await
     }
 
-    /// A server of data format 4 would not find the copies.
+    /// Upgrades a disk and its descendants before flattening, because a server of data format 4 would not find the copied log keys.
     async fn upgrade_descendants(&self, directory: &Directory) -> Result<()> {
         for disk in self
             .scan()
@@ -236,7 +238,7 @@ impl Disks {
         upgrade(directory, false).await
     }
 
-    /// Ends a clone's hold on its parent, unless a key-by-key copy of the clone relies on it too.
+    /// Removes a clone's pin from its parent, unless a key-by-key copy of the clone relies on the same pin.
     pub(super) async fn unpin(&self, clone: &Directory) -> Result<()> {
         let Some(parent) = clone.parent() else { return Ok(()) };
         for copy in self

@@ -1,4 +1,4 @@
-//! Deletes snapshots and disks. That needs no free space, and an interrupted deletion can be repeated.
+//! Deletes snapshots and disks. A deletion needs no free space, and can be repeated if it is interrupted.
 
 use bytes::Bytes;
 use om_proto::disks::{CONTROL, is_id};
@@ -28,7 +28,7 @@ fn check_none(directory: &Directory, kind: &str, names: &[String]) -> Result<()>
     )))
 }
 
-/// Whether the last writer has ended its log, so that it adds no more keys.
+/// Waits briefly for the last writer to end its log, after which it adds no more keys. Returns whether it has.
 async fn await_close(directory: &Directory, force: bool) -> Result<bool> {
     await_unused(directory, force).await?;
     let mut replay = Replay::default();
@@ -77,7 +77,7 @@ impl Disks {
             Err(_) if directory.newest_checkpoint().await?.is_none() => true,
             checked => checked?,
         };
-        // A clone checks this key after it is pinned, so one of the two sees the other.
+        // A new clone checks for this key after it has stored its pin, so either the clone sees the deletion or the deletion sees the clone.
         self.store
             .put(&directory.key(DELETING), Put::new(Bytes::new(), Condition::None).with_reserve())
             .await?;
@@ -85,7 +85,7 @@ impl Disks {
             self.store.delete(vec![directory.key(DELETING)]).await?;
             return Err(error);
         }
-        // Its servers stop when they miss this key.
+        // The disk's servers stop when they find the control key missing.
         self.store.delete(vec![directory.key(CONTROL)]).await?;
         if !is_closed {
             sleep(3 * POLL_INTERVAL).await;
@@ -116,12 +116,12 @@ impl Disks {
         Directory::new(&self.store, home, home, Header { id, ..Header::default() })
     }
 
-    /// Deletes a header that cannot be read, and the data under its name that belong to no disk. `cause` is why it was not found.
+    /// Deletes a header that cannot be read, and the data under its name that belong to no disk. `cause` is the error of the disk's lookup.
     async fn delete_remains(&self, name: &str, cause: DiskError) -> Result<()> {
         let mut ids = self.store.list(&format!("{ROOT}{name}/"), "").await?.directories;
         let has_header = !matches!(cause, DiskError::NotFound(_));
         ids.retain(|id| is_id(id));
-        // Twice, because one scan misses a disk that is renamed meanwhile.
+        // The disks are listed twice, because one listing can miss a disk that is renamed meanwhile.
         let others = if ids.is_empty() {
             Vec::new()
         } else {

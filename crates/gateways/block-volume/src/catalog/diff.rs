@@ -3,8 +3,9 @@
 //! ```text
 //!  "rbd diff v1\n" | f NAME | t NAME | s SIZE | w OFFSET LENGTH DATA … | z OFFSET LENGTH … | e          (little-endian)
 //! ```
-//! A name has a length of 32 bits, and the numbers have 64. `f` is the snapshot that the stream starts from, and `t` the one it leads to.
-//! Names can come back, so an earlier `t` record has the ids of both snapshots. Other readers keep only the last one.
+//! A name is preceded by a 32-bit length, and numbers have 64 bits. `f` is the snapshot that the stream starts from, and `t` the one it
+//! leads to. Snapshot names can be reused, so an additional `t` record before the real one carries the ids of both snapshots. Other readers
+//! keep only the last `t` record.
 
 use std::io::{self, Read, Write};
 
@@ -22,7 +23,7 @@ use crate::layout::{Directory, check_name};
 use crate::{reading, replay};
 
 const MAGIC: &[u8; 12] = b"rbd diff v1\n";
-/// Begins the name `ozonide-ids.FROM.TO`.
+/// The prefix of the name `ozonide-ids.FROM.TO` in the additional `t` record.
 const IDS: &str = "ozonide-ids.";
 const PIECE_BYTES: u64 = 4 << 20;
 
@@ -30,15 +31,16 @@ const PIECE_BYTES: u64 = 4 << 20;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct ChangedExtent {
-    /// In bytes.
+    /// The offset on the disk, in bytes.
     pub offset: u64,
-    /// In bytes.
+    /// The length in bytes.
     pub length: u64,
-    /// It reads as zeroes now.
+    /// Whether the range reads as zeroes in the target snapshot.
     pub is_hole: bool,
 }
 
-/// What clients have written or trimmed. An extent that only compaction has moved is older than the earlier of the two images.
+/// Returns the extents that clients have written or trimmed between two images. An extent that only compaction has moved is left out: its
+/// age shows that it is older than the earlier image.
 fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
     let (is_forward, is_backward) = (to.descends_from(&from.head), from.descends_from(&to.head));
     let is_unchanged = |old: Location, new: Location| {
@@ -66,7 +68,7 @@ fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
         .collect()
 }
 
-/// Their sizes may differ.
+/// Whether two images have the same data. The sizes of the disks may differ.
 fn has_same_data(one: &Image, other: &Image) -> bool {
     changes(one, other).is_empty() && changes(other, one).is_empty()
 }
@@ -75,12 +77,12 @@ fn has_same_data(one: &Image, other: &Image) -> bool {
 #[derive(Default)]
 struct Side {
     image: Image,
-    /// It is the same in all imported copies.
+    /// The id of the snapshot, which is the same in all its imported copies.
     id: String,
 }
 
 impl Side {
-    /// An empty one for `None`.
+    /// Reads a snapshot. `None` gives an empty image.
     async fn read(directory: &Directory, snapshot: Option<&str>) -> Result<Self> {
         let Some(snapshot) = snapshot else { return Ok(Self::default()) };
         check_name("snapshot", snapshot)?;
@@ -93,15 +95,15 @@ fn malformed(reason: impl std::fmt::Display) -> DiskError {
     DiskError::Invalid(format!("failed to read the diff: {reason}"))
 }
 
-/// A stream after its first records.
+/// A diff stream whose leading records, with the names and the size, have been read.
 struct DiffReader<'a> {
     input: &'a mut dyn Read,
     from: Option<String>,
     to: Option<String>,
-    /// Of those two snapshots.
+    /// The ids of the snapshots `from` and `to`, if the stream has them.
     ids: Option<(String, String)>,
     size: Option<u64>,
-    /// Of the next record.
+    /// The tag of the next record.
     tag: u8,
 }
 
@@ -180,7 +182,7 @@ impl<'a> DiffReader<'a> {
 }
 
 impl Disks {
-    /// What has changed between two snapshots of a disk, in the order of the offsets. Without `from`, all data.
+    /// Returns the extents that have changed between two snapshots of a disk, ordered by offset. Without `from`, it returns all data.
     pub async fn diff(
         &self,
         name: &str,
@@ -194,7 +196,7 @@ impl Disks {
         ))
     }
 
-    /// Writes those changes with their data. It blocks while it writes to `output`.
+    /// Writes the extents of [`Self::diff`] with their data. It blocks the thread while it writes to `output`.
     pub async fn export_diff(
         &self,
         name: &str,
@@ -248,8 +250,9 @@ impl Disks {
         output.write_all(b"e").and_then(|()| output.flush()).map_err(failed)
     }
 
-    /// Applies an exported diff to an unused disk that equals the snapshot it starts from, and takes the snapshot it leads to. A diff
-    /// without a start needs an empty disk, or creates one, which it removes again if it fails. It blocks while it reads `input`.
+    /// Applies an exported diff to an unused disk, and takes the snapshot that the diff leads to. The disk must equal the snapshot that the
+    /// diff starts from. A diff without a start needs an empty disk, or creates one, which is removed again if the import fails. This
+    /// blocks the thread while it reads `input`.
     pub async fn import_diff(&self, name: &str, input: &mut dyn Read) -> Result<()> {
         let diff = DiffReader::new(input)?;
         let size = diff.size.ok_or_else(|| malformed("it lacks the size of the disk"))?;
@@ -260,7 +263,7 @@ impl Disks {
             self.create(name, size).await?;
         }
         let applied = self.apply_diff(name, size, diff).await;
-        // Without force, since a client may have taken the disk meanwhile.
+        // The deletion is not forced, because a client may have taken the disk meanwhile.
         if is_new
             && applied.is_err()
             && let Err(error) = Box::pin(self.delete(&name.parse()?, false)).await
@@ -303,7 +306,7 @@ impl Disks {
             Disk::open(directory, OpenOptions { is_command: true, ..OpenOptions::default() })
                 .await?;
         let applied = diff.apply_to(&disk).await;
-        // The disk was empty, and has no snapshot to roll back to.
+        // The disk was empty and has no snapshot to roll back to, so the partial import is trimmed away.
         if applied.is_err()
             && diff.from.is_none()
             && let Err(error) = disk.zero(0, size).await

@@ -1,4 +1,4 @@
-//! A command as the writer of a disk.
+//! Lets a command act as the only writer of a disk: it waits until the disk is unused, claims the control key, and fences earlier writers.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::replay::{self, Replay};
 use crate::store::{Condition, Put};
 use crate::{Token, takeover};
 
-/// A fence has a few numbers, and no extents.
+/// The largest log key that can be a fence, which has a few numbers and no extents.
 const FENCE_BYTES_MAX: u64 = 128;
 /// A client exits without waiting for its server to close the disk, so a command that follows waits a little.
 pub const CLOSE_PAUSE: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ pub const CLOSE_CHECKS: usize = 30;
 
 const OR_FORCE: &str = ", or add --force";
 
-/// `import-diff` has no such flag.
+/// Replaces the advice to add `--force` in an error, because `import-diff` has no such flag.
 pub fn without_force(error: DiskError) -> DiskError {
     if let DiskError::Invalid(message) = &error {
         DiskError::Invalid(message.replace(
@@ -42,7 +42,8 @@ fn in_use(disk: &str) -> DiskError {
     ))
 }
 
-/// The holder of a token counts as a client even without a connection: QEMU reconnects only for its guest's next request.
+/// Fails if the disk is attached or in use. The holder of a token counts as a client even without a connection, because QEMU reconnects
+/// only for its guest's next request.
 fn check_unused(disk: &str, control: &Control) -> Result<()> {
     if control.token.is_some() {
         let message = format!(
@@ -53,7 +54,7 @@ fn check_unused(disk: &str, control: &Control) -> Result<()> {
     if control.is_in_use { Err(in_use(disk)) } else { Ok(()) }
 }
 
-/// Fails if a connected client has written to the disk.
+/// Waits briefly for the disk's server to release it. Fails if the disk is still in use.
 pub async fn await_release(directory: &Directory) -> Result<()> {
     let mut replay = Replay::default();
     for _ in 0..CLOSE_CHECKS {
@@ -114,7 +115,8 @@ async fn claim(directory: &Directory, force: bool, is_attach: bool) -> Result<u6
     control::update(directory, claim).await.map(|_| writer)
 }
 
-/// The log keys that may be fences. Without them, a writer that was paused long ago would acknowledge writes again.
+/// Returns the sequence numbers of the log keys that may be fences. They must be kept, or a writer that was paused long ago would
+/// acknowledge writes again.
 async fn stored_fences(directory: &Directory) -> Result<Vec<u64>> {
     let mut fences = Vec::new();
     for (sequence, bytes) in directory.sequences(LOG, 0).await? {
@@ -133,12 +135,12 @@ pub struct Exclusive<'a> {
     directory: &'a Directory,
     writer: u64,
     token: Option<Token>,
-    /// Without extents if the log is corrupt.
+    /// The state of the disk after the fence. It has no extents if the log is corrupt.
     pub image: Image,
 }
 
 impl<'a> Exclusive<'a> {
-    /// Takes a disk that is unused, or any if `force` is set. Its attachment is ended. `token` becomes valid with [`Self::close`].
+    /// Takes a disk that is unused, or any disk if `force` is set, and ends its attachment. `token` becomes valid in [`Self::close`].
     pub async fn take(directory: &'a Directory, force: bool, token: Option<Token>) -> Result<Self> {
         await_unused(directory, force).await?;
         let mut replay = Replay::load(directory, &control::read(directory).await?.control).await?;
@@ -147,7 +149,7 @@ impl<'a> Exclusive<'a> {
         Ok(Self { directory, writer, token, image: replay.into_image()? })
     }
 
-    /// Takes a disk whose log cannot be replayed, for [`Self::replace_content`]. The fence goes behind all its keys.
+    /// Takes a disk whose log cannot be replayed, for [`Self::replace_content`]. The fence is put after all existing log keys and checkpoints.
     pub async fn take_corrupt(directory: &'a Directory) -> Result<Self> {
         let writer = claim(directory, true, false).await?;
         directory.upgrade_header().await?;
@@ -192,7 +194,7 @@ impl<'a> Exclusive<'a> {
         Record { event: Event::Close.into(), ..self.image.head.next_record(self.writer) }
     }
 
-    /// Ends without a change.
+    /// Ends the log without changing the disk's content, and makes the new token valid if there is one.
     pub async fn close(self) -> Result<()> {
         takeover::put_record(self.directory, &self.last_record()).await?;
         // This comes last, so that a command that fails or is interrupted leaves no token that was never printed.
@@ -243,7 +245,7 @@ impl<'a> Exclusive<'a> {
 
     async fn commit(mut self, size: u64, content: Option<Box<Checkpoint>>) -> Result<()> {
         let (directory, writer) = (self.directory, self.writer);
-        // The fence has any growth by now.
+        // The fence has recorded any growth in the log, so the size in the control key is cleared.
         let control = control::read(directory).await?.of_writer(writer)?;
         if control.size > 0 {
             control::put_properties(directory, Control { size: 0, ..control }).await?;

@@ -19,17 +19,17 @@ use crate::pins::{self, Pinned, SNAPSHOTS};
 use crate::store::{Condition, Identity, Put};
 use crate::{control, reading, replay};
 
-/// What is wrong with a disk or one of its snapshots.
+/// A problem that a check has found in a disk or in one of its snapshots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Problem {
-    /// `None` for the disk itself.
+    /// The affected snapshot, or `None` for the disk itself.
     pub snapshot: Option<String>,
-    /// Such as the name of a missing key.
+    /// A description of the problem, for example with the name of a missing key.
     pub detail: String,
-    /// False if the data are only at risk.
+    /// Whether data are missing. False if they are only at risk.
     pub is_data_missing: bool,
-    /// False for a snapshot, and for a disk that has no checkpoint, snapshot or log key. They can only be deleted.
+    /// Whether a repair can help. False for a snapshot, and for a disk without any checkpoint, snapshot or log key: these can only be deleted.
     pub is_repairable: bool,
 }
 
@@ -48,32 +48,32 @@ impl Problem {
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
 pub struct RepairOptions {
-    /// Also if the disk is attached or in use, or looks intact.
+    /// Repairs the disk even if it is attached, is in use, or looks intact.
     pub force: bool,
     /// Keeps the newest state that is known, with zeroes in place of the missing data.
     pub zero_missing: bool,
-    /// Counts keys as missing whose replicas do not respond.
+    /// Treats a key as missing if its replicas do not respond.
     pub include_unavailable: bool,
-    /// Changes nothing.
+    /// Only reports what a repair would discard.
     pub dry_run: bool,
 }
 
-/// What a repair discards.
+/// The result of a repair: what it has discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct Repair {
     /// Whether the disk was corrupt.
     pub was_corrupt: bool,
-    /// The bytes of the log keys behind the state that the disk returns to.
+    /// The bytes of the log keys that follow the state which the disk returns to.
     pub discarded_bytes: u64,
-    /// The bytes of missing data that read as zeroes now.
+    /// The bytes of missing data that were replaced by zeroes.
     pub zeroed_bytes: u64,
-    /// The extent map was lost, and rebuilt from an incomplete log. Ranges that were trimmed, zeroed or rolled back may have older data.
+    /// Whether the extent map was lost and rebuilt from an incomplete log. Ranges that were trimmed, zeroed or rolled back may then have older data.
     pub is_approximate: bool,
 }
 
 impl RepairOptions {
-    /// `None` for what is lost.
+    /// Turns the errors that mean a lost key into `None`.
     pub(super) fn readable<T>(self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(DiskError::Corrupt(_)) => Ok(None),
@@ -105,7 +105,7 @@ fn summary(image: &Image, mut missing: Vec<(SegmentId, String)>) -> Option<Strin
     missing.first().map(|(_, first)| format!("{bytes} bytes cannot be read: {first}"))
 }
 
-/// Describes what an image that does not change lacks.
+/// Describes the data that an image lacks, if any. The image must not change meanwhile.
 pub async fn missing_data(directory: &Directory, image: &Image) -> Result<Option<String>> {
     Ok(summary(image, missing_keys(directory, image).await?))
 }
@@ -113,7 +113,7 @@ pub async fn missing_data(directory: &Directory, image: &Image) -> Result<Option
 async fn check_disk(directory: &Directory) -> Result<Option<String>> {
     control::read(directory).await?.check_exists(directory)?;
     let missing = missing_keys(directory, &replay::load(directory).await?).await?;
-    // Its writer may have compacted them meanwhile.
+    // The disk is loaded again, because its writer may have compacted the missing keys meanwhile.
     if missing.is_empty() {
         Ok(None)
     } else {
@@ -130,7 +130,7 @@ async fn check_snapshot(
     Ok(if missing.is_some() && snapshot.still_exists(directory).await? { missing } else { None })
 }
 
-/// The parent of a clone, if that would not keep the clone's data, as after the clone was copied back from a backup.
+/// Returns the parent of a clone that needs a pin there but has none, as after the clone was copied back from a backup.
 async fn unpinned_parent(directory: &Directory) -> Result<Option<Directory>> {
     let Some(parent) = directory.parent() else { return Ok(None) };
     let is_pinned = pins_of(&parent).await?.iter().any(|pin| pin.id == directory.header.id);
@@ -165,7 +165,7 @@ pub async fn pin_clones_again(parent: &Directory, disks: &[Directory]) -> Result
             && !pinned.contains(&clone.header.id)
         {
             match pin_again(clone).await {
-                // It is being created or deleted.
+                // The clone is being created or deleted.
                 Err(_) if clone.newest_checkpoint().await?.is_none() => {}
                 pinned => pinned?,
             }
@@ -174,7 +174,7 @@ pub async fn pin_clones_again(parent: &Directory, disks: &[Directory]) -> Result
     Ok(())
 }
 
-/// Makes holes of the extents in these log keys, and returns their size.
+/// Turns the extents in the `lost` log keys into holes, and returns their total size.
 fn zero(image: &mut Image, lost: &BTreeSet<SegmentId>) -> u64 {
     let extents = image.extents.iter().filter(|(_, at)| lost.contains(&at.segment));
     let holes = Vec::from_iter(extents.map(|it| it.0.clone()));
@@ -183,7 +183,7 @@ fn zero(image: &mut Image, lost: &BTreeSet<SegmentId>) -> u64 {
     bytes
 }
 
-/// The search for the newest state of a disk whose data are all there.
+/// The search for the newest state of a disk that lacks no data.
 struct Salvage<'a> {
     directory: &'a Directory,
     options: RepairOptions,
@@ -243,7 +243,7 @@ impl Salvage<'_> {
         )))
     }
 
-    /// The newest state, if it is complete or zeroes are accepted.
+    /// Rebuilds the newest state without a checkpoint. Returns it only if it is exact and complete, or `zero_missing` is set.
     async fn without_checkpoint(&mut self) -> Result<Option<(Image, Repair)>> {
         let found = reconstruct(self.directory, self.options).await?;
         let Some(Reconstruction { mut image, is_exact }) = found else { return Ok(None) };
@@ -259,7 +259,7 @@ impl Salvage<'_> {
         Ok(is_accepted.then_some((image, repair)))
     }
 
-    /// The best state from a checkpoint up to the first gap behind it.
+    /// Replays the log from a checkpoint up to the first gap. Returns the last complete state, or the very last one with `zero_missing`.
     async fn replay(&mut self, mut image: Image) -> Result<Option<(Image, Repair)>> {
         let (mut newest, mut records) = (image.clone(), Vec::new());
         let mut segments = BTreeMap::from_iter(image.identities());
@@ -302,7 +302,7 @@ impl Disks {
         if first.is_empty() {
             return Ok(first);
         }
-        // A disk is incomplete while it is created or deleted.
+        // A disk is incomplete while it is created or deleted, so problems are confirmed by a second check.
         sleep(2 * POLL_INTERVAL).await;
         self.check_once(name).await
     }
@@ -319,7 +319,7 @@ impl Disks {
         };
         let directory = match optional(Directory::find(&self.store, name).await) {
             Ok(Some(found)) => found,
-            // An ordinary key that has the name of a header.
+            // This is not a disk, but an ordinary key that has the name of a header.
             Err(_)
                 if !self
                     .store
@@ -368,7 +368,7 @@ impl Disks {
         Ok(problems)
     }
 
-    /// Reads all data of a disk, and returns it to the last state that lacks none, as after a power cut at that time.
+    /// Reads all data of a disk, and returns the disk to its last complete state, as after a power failure at that time.
     pub async fn repair(&self, name: &str, options: RepairOptions) -> Result<Repair> {
         let directory = &Directory::find(&self.store, name).await?;
         let mut salvage = Salvage { directory, options, verified: BTreeMap::new() };
@@ -391,7 +391,7 @@ impl Disks {
             )));
         }
         if key.is_none() {
-            // It may have been attached, and a fenced machine must stay fenced.
+            // The disk may have been attached, and a fenced machine must stay fenced, so the new control key requires a token.
             control::put(
                 directory,
                 &Control { requires_token: true, ..Control::default() },
@@ -404,7 +404,7 @@ impl Disks {
                 true => Exclusive::take(directory, options.force, None).await?,
                 false => Exclusive::take_corrupt(directory).await?,
             };
-            // Again, since a writer may have gone on until the fence.
+            // The search is repeated, because a writer may have continued until the fence.
             let (mut image, _) = salvage.run().await?;
             image.head.size = image.head.size.max(key.map_or(0, |it| it.control.size));
             exclusive.replace_content(image.to_checkpoint(), None).await?;

@@ -1,8 +1,8 @@
 //! Rebuilds the extent map of a disk that has no readable checkpoint.
 //!
-//! Every log key with live data still exists, and its record says where they belong. So the remaining records are applied in their
-//! order, to the newest map that a pin has kept. Records without live data may have been collected, and with them a trim or a rollback:
-//! the result is exact only if the log has no gap.
+//! Every log key with live data still exists, and its record says where these data belong. So the remaining records are applied in order,
+//! on top of the newest map that a pin has kept. Garbage collection may have deleted records without live data, and with them a trim or a
+//! rollback. The result is therefore exact only if the log has no gap.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -16,11 +16,11 @@ use crate::{SECTOR_BYTES, control, pins, replay};
 
 pub struct Reconstruction {
     pub image: Image,
-    /// Whether it is the map that the disk had.
+    /// Whether the rebuilt map is certain to equal the lost one.
     pub is_exact: bool,
 }
 
-/// `None` if nothing is left to rebuild it from, as after an interrupted creation.
+/// Rebuilds the extent map. Returns `None` if nothing is left to rebuild it from, as after an interrupted creation.
 pub async fn reconstruct(
     directory: &Directory,
     options: RepairOptions,
@@ -49,7 +49,7 @@ pub async fn reconstruct(
     Ok((image.head.size > 0).then_some(Reconstruction { image, is_exact }))
 }
 
-/// The size of the disk at a checkpoint. Earlier releases and copies have no note.
+/// Returns the size of the disk from the note of a checkpoint key. Copied keys, and those of earlier releases, have no note.
 async fn noted_size(
     directory: &Directory,
     checkpoint: Option<u64>,
@@ -66,7 +66,7 @@ async fn read_map(
     options: RepairOptions,
 ) -> Result<Option<Checkpoint>> {
     let pin = options.readable(pins::read(directory, key).await)?.flatten();
-    // A pin that was restored only lists log keys.
+    // A pin that `pin_again` has restored only lists log keys, and has no extent map.
     Ok(pin.map(|pin| pin.image).filter(|map| map.size > 0))
 }
 
@@ -79,7 +79,7 @@ async fn newest_pin(directory: &Directory, options: RepairOptions) -> Result<Opt
     Ok(newest)
 }
 
-/// The map that a clone began with.
+/// Returns the extent map that a clone began with, from its pin on the parent.
 async fn pin_on_parent(
     directory: &Directory,
     options: RepairOptions,
@@ -93,7 +93,7 @@ async fn pin_on_parent(
 /// The first record that a log lacks.
 struct Gap {
     sequence: u64,
-    /// Whether it is more than the end of the log.
+    /// Whether records were lost. Otherwise the gap is just the end of the log.
     has_lost_records: bool,
 }
 
@@ -109,7 +109,7 @@ impl Log<'_> {
         Image::from_checkpoint(&self.directory.key(""), map, self.directory.header.ancestors.len())
     }
 
-    /// What a flattened clone has copied from its ancestors.
+    /// Rebuilds the inherited extent map from the log keys that a flattened clone has copied from its ancestors.
     async fn of_copies(&self) -> Result<Checkpoint> {
         let mut map = Checkpoint::default();
         for origin in (1..=self.directory.header.ancestors.len() as u32).rev() {
@@ -136,7 +136,7 @@ impl Log<'_> {
             stream::iter(Vec::from_iter(ids.copied())).map(read).buffered(LOOKUPS_IN_FLIGHT);
         let (mut gap, mut has_lost_records) = (None, false);
         while let Some((SegmentId { sequence, .. }, read)) = records.next().await {
-            // A fenced writer has left it.
+            // A fenced writer has left this record, which was never committed.
             if sequence < image.head.next {
                 continue;
             }
@@ -160,7 +160,7 @@ impl Log<'_> {
     }
 }
 
-/// The least size of a disk with this record.
+/// The smallest size of a disk that holds all extents of `record`.
 fn end_of(record: &Record) -> u64 {
     let end = record.extents.last().map_or(0, |it| it.offset.saturating_add(it.length));
     end.min(crate::DISK_BYTES_MAX).next_multiple_of(SECTOR_BYTES)

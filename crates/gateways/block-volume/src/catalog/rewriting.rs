@@ -15,13 +15,13 @@ use crate::replay;
 pub struct ResizeOptions {
     /// Allows a smaller size.
     pub shrink: bool,
-    /// Allows it for a disk that is attached or in use.
+    /// Allows shrinking a disk that is attached or in use.
     pub force: bool,
-    /// Makes servers close the disk's connections. An NBD client gets the size only when it connects.
+    /// Makes servers close the disk's connections, because an NBD client learns the size only when it connects.
     pub reconnect: bool,
 }
 
-/// Gives a disk of data format 4 its control key. A server of that format would stop, so the disk must be unused.
+/// Fills in the control key of a disk of data format 4. A server of that format would stop, so the disk must be unused unless `force` is set.
 pub async fn upgrade(directory: &Directory, force: bool) -> Result<()> {
     if control::read(directory).await?.is_blank {
         if !force && let Err(DiskError::Invalid(_)) = await_release(directory).await {
@@ -63,7 +63,7 @@ impl Disks {
         };
         control::put_properties(&directory, control::update(&directory, grow).await?).await?;
         if options.reconnect {
-            // So that the next request of a client is on a new connection.
+            // Wait until the servers have seen the request, so that a client's next request uses a new connection.
             tokio::time::sleep(2 * POLL_INTERVAL).await;
         }
         Ok(())
@@ -87,7 +87,7 @@ impl Disks {
         exclusive.replace_content(std::mem::take(&mut snapshot.image), Some(&mut snapshot)).await
     }
 
-    /// Renames a disk, with its snapshots. A disk that is attached or in use needs `force`: its client could not reconnect.
+    /// Renames a disk, with its snapshots. A disk that is attached or in use needs `force`, because its client could not reconnect.
     pub async fn rename(&self, name: &str, new_name: &str, force: bool) -> Result<()> {
         check_name("disk", new_name)?;
         let directory = Directory::find(&self.store, name).await?;

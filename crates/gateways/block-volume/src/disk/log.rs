@@ -29,9 +29,10 @@ use crate::{WINDOW, control, replay};
 const SEAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The journal of a disk returns its memory after so many intervals without a write.
 const IDLE_INTERVALS: u32 = 30;
-/// Less than it takes to stop, restore and start an OM.
+/// How long a check of the log stays valid. This is less than it takes to stop, restore and start an OM.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_millis(100);
-/// What the window holds. A trim takes these writes into the reserve, so a client gets this only once in a shortage.
+/// The bytes that a client may still write after the datanodes have become full: one window of batches.
+/// A later trim takes these writes into the reserve, so the allowance is given only once per shortage.
 const GRACE_BYTES: u64 = WINDOW * batch::BYTES_MAX as u64;
 
 pub struct Log {
@@ -65,7 +66,7 @@ impl Log {
         })
     }
 
-    /// The state, unless the disk has failed.
+    /// Locks the state, or returns the error with which the disk has failed.
     pub fn lock(&self) -> Result<MutexGuard<'_, State>> {
         let state = self.state.lock();
         state.failure.clone().map_or(Ok(state), Err)
@@ -75,7 +76,7 @@ impl Log {
         self.state.lock().size
     }
 
-    /// Changes the state, and wakes those who wait for it.
+    /// Changes the state, and wakes the requests that wait for a change.
     pub fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
         let value = change(&mut *self.lock()?);
         self.changed.notify_waiters();
@@ -172,7 +173,7 @@ impl Log {
         .await
     }
 
-    /// Whether the open batch can take a client's change. If not, a batch is on its way, whose commit wakes the client.
+    /// Whether the open batch can take a client's change. If not, another batch is in flight, and its commit wakes the client.
     fn make_room(self: &Arc<Self>, state: &mut State, change: &Change) -> bool {
         let fits = !state.open.is_full()
             && match change {
@@ -193,8 +194,8 @@ impl Log {
         rejection.map(Err)
     }
 
-    /// Lets `change` add to the open batch, once that has space and there is memory for `moved_bytes`.
-    /// Neither compaction nor a quota holds it back.
+    /// Lets `change` add to the open batch, once the batch has space and there is memory for `moved_bytes`.
+    /// Unlike a client's write, it waits neither for compaction nor for a quota.
     pub async fn append(
         self: &Arc<Self>,
         moved_bytes: u64,
@@ -283,7 +284,7 @@ impl Log {
         });
     }
 
-    /// Retries until the batch is stored or the disk fails: dropping it would let a later flush lie.
+    /// Stores a batch, and retries until that succeeds or the disk fails. If the batch were dropped, a later flush would report it as durable.
     async fn store(self: &Arc<Self>, sequence: u64, pieces: Vec<Bytes>) -> Result<()> {
         let (id, bytes) = (
             RecordId { writer: self.writer, sequence },
@@ -343,8 +344,8 @@ impl Log {
         .await
     }
 
-    /// Checks the log, unless that has just been done. A put also succeeds behind a gap, if the disk was deleted, or if an OM that
-    /// ignores epochs was restored.
+    /// Runs [`Self::check_records`], unless that has just been done. A successful put is not proof enough: it also succeeds after a gap in
+    /// the log, if the disk was deleted, or if an OM that ignores epochs was restored.
     pub async fn confirm(&self, stored: Option<RecordId>) -> Result<()> {
         let confirmed = self.lock()?.confirmed;
         if confirmed.is_some_and(|time| time.elapsed() < CONFIRMATION_LIFETIME) {
@@ -372,7 +373,7 @@ impl Log {
                 self.lock()?.confirmed = Some(began);
                 return Ok(());
             }
-            // Otherwise they may have been collected meanwhile.
+            // If the log has advanced, garbage collection may have deleted the records meanwhile, and the check is repeated.
             if self.lock()?.image.head.last == last {
                 let key = control::read(&self.directory).await?;
                 let observed = self.lock()?.observe(&key, known);

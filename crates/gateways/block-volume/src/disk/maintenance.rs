@@ -1,4 +1,4 @@
-//! Returns space: compacts log keys that are mostly overwritten, stores checkpoints, and collects garbage.
+//! Frees space: compacts log keys that are mostly overwritten, stores checkpoints, and collects garbage.
 //!
 //! Compaction appends the live data of a key to the log like any other write, so it needs no recovery of its own.
 
@@ -32,7 +32,7 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// How soon compaction notices that a snapshot is gone, or that a key is readable again.
 const EXCLUSIONS_LIFETIME: Duration = Duration::from_secs(30);
 
-/// Works until it is cancelled.
+/// Runs the maintenance of a disk until the task is cancelled.
 pub async fn run(log: Arc<Log>) -> Result<()> {
     let mut maintenance = Maintenance::new(&log);
     loop {
@@ -46,7 +46,7 @@ pub async fn run(log: Arc<Log>) -> Result<()> {
             Ok(true) => continue,
             Ok(false) | Err(DiskError::QuotaExceeded(_)) => INTERVAL,
             Err(DiskError::OutOfSpace(_)) => {
-                // The clients that wait would end the pause at once.
+                // This sleep cannot be interrupted. Waiting clients would end the pause below at once.
                 sleep(INTERVAL).await;
                 INTERVAL
             }
@@ -62,7 +62,7 @@ pub async fn run(log: Arc<Log>) -> Result<()> {
     }
 }
 
-/// Works until nothing is left to do, on a disk without clients.
+/// Runs the maintenance of a disk without clients, until nothing is left to do.
 pub async fn finish(log: &Arc<Log>) {
     let mut maintenance = Maintenance::new(log);
     loop {
@@ -86,19 +86,19 @@ struct Maintenance<'a> {
     is_flat: bool,
     retention: Retention,
     unreadable: BTreeSet<SegmentId>,
-    /// When those two are renewed.
+    /// When `retention` and `unreadable` are renewed.
     exclusions_expire: Instant,
     /// The image's `next` when nothing was left to do.
     idle_at: Option<u64>,
-    /// A checkpoint may be stored whose garbage is not collected.
+    /// Whether a checkpoint may have been stored whose garbage is not collected yet.
     must_collect: bool,
-    /// The last probe has found the datanodes full.
+    /// Whether the last probe has found the datanodes full.
     is_out_of_space: bool,
-    /// Until then, their reserve counts as too low for compaction.
+    /// Until this time, the reserve of the datanodes counts as too low for compaction.
     reserve_low_until: Instant,
 }
 
-/// Appends those parts of a victim's data that no write has replaced since they were read.
+/// Appends the parts of a victim's data that no write has replaced since they were read. Returns their size.
 fn append_live(
     state: &mut State,
     retention: &Retention,
@@ -111,7 +111,7 @@ fn append_live(
     let mut moved = 0;
     for StoredExtent { range, at, .. } in current.into_iter().filter(|it| it.at.segment == victim) {
         let (Range { start, end }, age) = (range, retention.age(at, state.open_sequence()));
-        // A copy, so that the batch does not hold the victim's dead bytes in memory.
+        // The part is copied, so that the batch does not keep the victim's dead bytes in memory.
         let part = &data[(start - offset) as usize..(end - offset) as usize];
         state.open.add_with_age(Change::Write(start, Bytes::copy_from_slice(part)), age);
         moved += end - start;
@@ -193,14 +193,14 @@ impl<'a> Maintenance<'a> {
         self.log.settle().await?;
         let worked = self.round(Urgency::Throttled).await;
         if worked != Ok(true) {
-            // Clients go on if nothing can be freed, also if a full quota prevents the checkpoint.
+            // Clients continue if nothing can be freed, also if a full quota prevents the checkpoint.
             self.log.update(|state| (state.credit, state.is_throttled) = (slack, false))?;
             yield_now().await;
         }
         worked
     }
 
-    /// Frees space while a quota is exceeded, and fails the waiting writes if there is none. Returns false in that case.
+    /// Frees space while a quota is exceeded. If there is nothing to free, it fails the waiting writes and returns false.
     async fn relieve_quota(&mut self) -> Result<bool> {
         let round = self.log.update(|state| {
             state.quota.rounds += 1;
@@ -253,7 +253,7 @@ impl<'a> Maintenance<'a> {
         self.probe(None).await
     }
 
-    /// Whether full datanodes have enough left for compaction. A batch that they rejected would hold up all later trims.
+    /// Whether full datanodes have enough reserve left for compaction. A batch that they rejected would block all later trims.
     async fn has_ample_reserve(&mut self) -> bool {
         if Instant::now() < self.reserve_low_until {
             return false;
@@ -272,7 +272,7 @@ impl<'a> Maintenance<'a> {
         store.delete(vec![key]).await
     }
 
-    /// Returns whether it may have freed anything. A due checkpoint comes first, since it frees space without taking any.
+    /// Runs one round, and returns whether it may have freed anything. A due checkpoint comes first, since it frees space without taking any.
     async fn round(&mut self, urgency: Urgency) -> Result<bool> {
         let space = self.space()?;
         if !self.must_collect && !space.is_checkpoint_due(urgency) {
@@ -336,7 +336,7 @@ impl<'a> Maintenance<'a> {
         while let Some((victim, usage, pieces)) = reads.next().await {
             let pieces = match pieces {
                 Err(error @ (DiskError::Corrupt(_) | DiskError::Unavailable(_))) => {
-                    // The others are compacted all the same. A read of its extents fails as it would have.
+                    // The other victims are still compacted. Reads of this key's extents fail as they would have anyway.
                     self.report(&error);
                     self.unreadable.insert(victim);
                     Vec::new()
@@ -352,7 +352,7 @@ impl<'a> Maintenance<'a> {
                 log.metrics.compacted_bytes.fetch_add(moved, Relaxed);
             }
             log.update(|state| state.credit = state.credit.saturating_add(earned_credit(&usage)))?;
-            // These victims were not chosen to be worth the reserve.
+            // These victims were chosen before the quota was exceeded, and may not be worth using the reserve.
             if !urgency.is_shortage() && log.lock()?.quota.is_exceeded {
                 break;
             }

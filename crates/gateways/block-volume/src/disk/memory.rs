@@ -1,4 +1,4 @@
-//! A disk's part in the memory budget of its server: its pending batches, and the pages of its journal.
+//! A disk's share of the memory budget of its server, for its pending batches and the pages of its journal.
 //!
 //! A disk never waits for the budget. Without a share it has less in flight, and waits only for its own batches. So a disk that is
 //! stuck with all the memory slows the others down, but cannot stop them. Trims need no share, since they may be what frees it.
@@ -11,9 +11,9 @@ use crate::journal::Journal;
 
 /// Clients may have this much pending, and one more write, whatever is left of the budget.
 const GUARANTEED_BYTES: u64 = 1 << 20;
-/// The first batch of a disk can use so much of the budget. The rest stays for reads.
+/// The first batch of a disk may fill the budget up to this percentage. The rest is left for reads.
 const FIRST_BATCH_PERCENT_MAX: u64 = 90;
-/// Further batches can use so much, which keeps a few fast writers from taking the first batches of the others.
+/// Further batches may fill the budget up to this percentage, so that a few fast writers leave memory for the first batches of other disks.
 const WINDOW_PERCENT_MAX: u64 = 50;
 /// Up to this use of the budget, journals keep their free pages, because new ones are slower to write.
 const FREE_PAGES_PERCENT_MAX: u64 = 25;
@@ -36,14 +36,14 @@ impl State {
         self.memory.as_mut().is_none_or(|share| share.try_grow(bytes, percent_max))
     }
 
-    /// Whether a client may write `bytes` now. If not, a commit of the pending batches changes that.
+    /// Reserves memory for a client's write, and returns whether it may proceed. If not, the commit of the pending batches makes room.
     pub fn reserve_write(&mut self, bytes: u64) -> bool {
         let copies = if self.journal.is_some() { 2 } else { 1 };
         self.try_reserve(copies * bytes)
             || self.pending().map(|batch| batch.written_bytes).sum::<u64>() < GUARANTEED_BYTES
     }
 
-    /// The same for compaction. It can always fill one batch, since smaller keys would have to be compacted again.
+    /// Reserves memory for data that compaction moves. Compaction can always fill one batch, since smaller keys would have to be compacted again.
     pub fn reserve_move(&mut self, bytes: u64) -> bool {
         self.try_reserve(bytes)
             || self.pending().skip(1).all(|sealed| sealed.bytes() == sealed.written_bytes)
@@ -61,7 +61,7 @@ impl State {
     pub fn release_memory(&mut self) {
         let Some(mut share) = self.memory.take() else { return };
         share.shrink(self.memory_bytes());
-        // The share lacks what was guaranteed, or recovered from the journal.
+        // The share may have to grow: it does not cover the guaranteed bytes, or entries that were recovered from the journal.
         let is_covered = share.try_grow(self.memory_bytes(), FIRST_BATCH_PERCENT_MAX);
         if !is_covered || share.budget().is_used_above(FREE_PAGES_PERCENT_MAX) {
             self.journal.iter_mut().for_each(Journal::shrink);

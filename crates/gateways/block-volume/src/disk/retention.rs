@@ -1,28 +1,28 @@
-//! What snapshots and clones mean for compaction.
+//! How compaction treats the log keys that snapshots and clones have pinned.
 //!
-//! Moving the disk's data out of a pinned key frees nothing now, but the next snapshot does not pin that key again. So the move pays
-//! if pins come and go, and only takes space if they stay. Compaction cannot know which. It expects the oldest pin to go, and counts as
-//! garbage what neither the disk nor any other pin reads.
+//! Moving the disk's data out of a pinned key frees nothing at once, but the next snapshot does not pin that key again. So the move pays
+//! off if pins come and go, and only takes space if they stay. Compaction cannot know which applies. It expects the oldest pin to be
+//! deleted, and counts as garbage what neither the disk nor any other pin reads.
 
 use std::collections::BTreeMap;
 
 use crate::image::{Location, SegmentId, Usage};
 use crate::pins::PinCache;
 
-/// If the disk reads at most this fraction of a pinned key, a second copy costs too little to wait until the pins go.
+/// A pinned key is compacted regardless of its pins if the disk reads at most one part in this many, because a second copy of so little is cheap.
 const REMNANT_FRACTION: u64 = 8;
 
 /// The pins of a disk at one moment.
 #[derive(Default)]
 pub struct Retention {
-    /// For each pinned key, the most that a pin other than the oldest reads of it. Later pins read parts of what earlier ones do.
+    /// For each pinned key, the most bytes that any pin but the oldest reads of it. Later pins read a subset of what earlier ones read.
     retained: BTreeMap<SegmentId, u64>,
-    /// The `next` of each pin up to the horizon, and the horizon, sorted.
+    /// The `next` of each pin that is older than the horizon, and then the horizon, in ascending order.
     boundaries: Vec<u64>,
 }
 
 impl Retention {
-    /// `horizon` is the image's `next` from before the pins were listed, so no snapshot that they lack is older.
+    /// `horizon` is the image's `next` from before the pins were listed, so any snapshot that is missing from `pins` is at least that new.
     pub fn new(pins: &PinCache, horizon: u64) -> Self {
         let (mut holds, mut retained) = (Vec::from_iter(pins.holds()), BTreeMap::new());
         holds.sort_by_key(|hold| hold.next);
@@ -48,8 +48,8 @@ impl Retention {
         Some(if usage.live * REMNANT_FRACTION <= usage.identity.bytes { 0 } else { bytes })
     }
 
-    /// The age of an extent that moves to the record `sequence`. It is the same for all that were written between two snapshots,
-    /// so that adjacent ones merge.
+    /// Returns the age of an extent that moves to the record `sequence`. All extents that were written between the same two snapshots get
+    /// the same age, so that adjacent ones merge.
     pub fn age(&self, extent: Location, sequence: u64) -> u64 {
         let since = extent.unchanged_since();
         let boundary = self.boundaries.get(self.boundaries.partition_point(|next| *next < since));

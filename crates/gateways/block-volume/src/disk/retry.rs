@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 pub struct Retry(Duration);
 
 impl Retry {
-    /// Logs the first failure.
+    /// Sleeps for an exponentially growing time. Only the first failure is logged.
     pub async fn pause(&mut self, directory: &Directory, operation: &str, error: &DiskError) {
         if self.0.is_zero() {
             tracing::warn!(disk = directory.name, %error, "failed to {operation}; retrying");

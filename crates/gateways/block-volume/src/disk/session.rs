@@ -1,4 +1,4 @@
-//! The right of an open disk to read and write.
+//! The session of an open disk, which holds its right to read and write.
 //!
 //! ```text
 //!  open ─► reader: follows the log ─► first write: claim, fence ─► writer ─► last client gone: release ─► compacts ─► closed
@@ -36,8 +36,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 /// A journal is suspended after this time without a write. The write that follows waits for the cluster.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client exits without waiting until its server has stored its writes, so the next one waits for that: briefly if it has a plain
-/// name and may be a reader, and longer if it would be rejected.
+/// A client exits without waiting until its server has stored its writes, so the next client waits for that. Without a token it waits only
+/// briefly, because it may be a reader. With a token it waits longer, because it would be rejected otherwise.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDOVER_TIMEOUT_WITH_TOKEN: Duration = CLAIM_TIMEOUT;
 const HANDOVER_PAUSE: Duration = Duration::from_millis(25);
@@ -48,9 +48,9 @@ pub struct Session {
     /// Follows [`Control::reconnects`].
     pub reconnects: watch::Sender<u64>,
     options: OpenOptions,
-    /// It continues a journal, whose writes are obsolete once another writer has had the disk.
+    /// Whether the session continues an existing journal, whose writes are obsolete once another writer has had the disk.
     is_recovery: bool,
-    /// The snapshot, if it is one. The lock serializes all use of the control key.
+    /// The snapshot, if the session reads one. The lock also serializes all use of the control key.
     turn: Mutex<Option<Pinned>>,
     /// Stops compaction.
     maintenance: CancellationToken,
@@ -63,7 +63,7 @@ fn journal_elsewhere(disk: &str) -> DiskError {
     ))
 }
 
-/// Removes the idle journal of a dead server from the control key, unless that has changed.
+/// Removes the idle journal of a dead server from the control key, unless the key differs from `seen`.
 async fn forget_journal(directory: &Directory, seen: Control) -> Result<()> {
     let forgotten = Control { journal: None, is_journal_idle: false, ..seen };
     let forget = |key: ControlKey| Ok(if key.control == seen { forgotten } else { key.control });
@@ -76,7 +76,7 @@ impl OpenOptions {
             && (self.token.is_some() || self.is_command || !control.requires_token)
     }
 
-    /// The control key, once it names no journal other than `own` or the wait has timed out.
+    /// Returns the control key, once it names no journal other than `own`. On a timeout, a client with a token gets an error instead.
     async fn await_handover(&self, directory: &Directory, own: Option<u64>) -> Result<ControlKey> {
         let (mut is_withdrawn, mut is_renewed) = (false, false);
         let mut deadline =
@@ -91,7 +91,7 @@ impl OpenOptions {
                     control::withdraw_claim(directory, token).await?;
                     deadline = Instant::now() + CLAIM_TIMEOUT;
                 } else if key.control.is_in_use {
-                    // Its server is alive, even if another client withdraws the claim again.
+                    // The journal's server has renewed its claim, so it is alive, even if another client withdraws the claim again.
                     is_renewed = true;
                 } else if !is_renewed && Instant::now() >= deadline {
                     forget_journal(directory, key.control).await?;
@@ -170,7 +170,7 @@ impl Session {
             // This frees the entries that the dead process has stored without noting it.
             state.commit()?;
             let Some(journal) = &state.journal else { return Ok(()) };
-            // Only now, behind the fence: a put of the dead process may have taken effect meanwhile.
+            // Entries are filtered only after the fence, because a put of the dead process may have taken effect until then.
             entries
                 .retain(|(position, _)| *position > journal.committed_position(&state.image.head));
             if entries.iter().any(|(_, change)| change.range().end > state.size) {
@@ -188,7 +188,7 @@ impl Session {
                 state.open.add(change);
                 state.journaled = Some(JournalPosition { journal, position });
             };
-            // The entry is in memory already, so a wait would free none.
+            // The entry is in memory already, so waiting for memory would free none.
             self.log.append(0, add).await?;
         }
         Ok(())
@@ -207,16 +207,16 @@ impl Session {
         }
     }
 
-    /// Resumes the disk's job after each restore of the OM that has left the log whole, and fails the disk after any other.
+    /// Resumes the disk's job after each restore of the OM that has left the log complete. After any other restore, the disk fails.
     pub async fn follow_epochs(self: Arc<Self>, job: Arc<Job>) -> Result<()> {
         loop {
             let (epoch, mut retry) = (job.interrupted().await, Retry::default());
-            // A command also builds on what it has checked before it opened the disk.
+            // A command always fails, because it also relies on checks that it made before it opened the disk.
             if self.options.is_command {
                 let text = "the Ozone Manager was restored or recovered since this operation began. Run it again";
                 self.log.fail(DiskError::Invalid(text.to_owned()));
             }
-            // A reader checks the log when it takes the disk.
+            // A reader needs no check here: it checks the log when it takes the disk.
             let has_written = self.log.lock()?.role >= Role::Writer;
             while has_written && let Err(error) = self.log.check_records(None).await {
                 drop(self.log.lock()?);
@@ -234,8 +234,8 @@ impl Session {
         self.refresh(true).await
     }
 
-    /// Checks that the session may go on. A writer renews its claim, and records the end of its log. A reader catches up with that,
-    /// or if it `is_exact` with every flush so far.
+    /// Checks that the session may continue. A writer renews its claim, and records the end of its log in the control key. A reader catches
+    /// up with that recorded end or, if `is_exact` is set, with every flush so far.
     pub async fn refresh(&self, is_exact: bool) -> Result<()> {
         let (mut turn, directory) = (self.turn.lock().await, &self.log.directory);
         let refreshed = async {
@@ -258,7 +258,7 @@ impl Session {
                 return self.update_control(record_end).await.map(drop);
             }
             let control = self.update_control(|key| Ok(key.control)).await?;
-            // A server of data format 4 does not record the end.
+            // A server of data format 4 does not record the end of its log.
             let is_unrecorded = directory.is_legacy() && control.writer == 0;
             if is_exact || is_unrecorded || control.log_end > next {
                 self.adopt(self.catch_up().await?)
@@ -285,7 +285,7 @@ impl Session {
             self.log.lock()?.observe(&key, known)?;
             let reconnects = key.control.reconnects;
             self.reconnects.send_if_modified(|it| std::mem::replace(it, reconnects) != reconnects);
-            // A reader with a plain name may go on reading when the disk is attached.
+            // A reader without a token may continue reading when the disk is attached.
             let is_revoked = self.options.token.is_some() && !self.options.may_write(&key.control);
             if is_revoked { Err(DiskError::Fenced) } else { change(key) }
         };
@@ -309,7 +309,7 @@ impl Session {
         replay.apply_to(&mut state.image)
     }
 
-    /// Takes the disk, unless this session has it. That goes on if the caller is dropped.
+    /// Takes the disk, unless this session already has it. The takeover continues if the caller is cancelled.
     pub async fn become_writer(self: &Arc<Self>) -> Result<()> {
         match &mut self.log.lock()?.role {
             Role::Writer => return Ok(()),
@@ -333,7 +333,7 @@ impl Session {
             return Ok(());
         }
         directory.store.check_suitable().await?;
-        // A disk that cannot be loaded is left as it is.
+        // Load before claiming, so that a disk that cannot be loaded is left unchanged.
         self.update_control(|key| Ok(key.control)).await?;
         let (mut replay, journal) = (self.catch_up().await?, self.create_journal()?);
         let claim = |ControlKey { control, .. }| match control.journal {
@@ -377,7 +377,8 @@ impl Session {
         Ok(state.journal.as_ref().map(|journal| journal.id))
     }
 
-    /// Gives a writer the journal that it could not create before, or whose file was removed. The control key must name that before it takes a write.
+    /// Gives a writer a new journal if its creation has failed before, or its file was removed.
+    /// The control key must name the journal before the journal takes a write.
     async fn retry_journal(&self) -> Result<()> {
         let _turn = self.turn.lock().await;
         let is_missing = self.log.lock().map(|mut state| {

@@ -1,9 +1,10 @@
 //! How much garbage a disk may have, and which log keys to compact.
 //!
-//! Compaction begins at [`START_PERCENT`]. At [`LIMIT_PERCENT`], clients may overwrite only half of what it frees. One round adds at
-//! most a sixteenth before its checkpoint returns the space, so the log stays within one and a half times its live data.
+//! Compaction begins when garbage reaches [`START_PERCENT`] of the live data. At [`LIMIT_PERCENT`], clients may overwrite only half of what
+//! compaction frees. One round adds at most a sixteenth before its checkpoint frees the space, so the log stays within one and a half times
+//! its live data.
 //!
-//! Pinned keys and the others each have their own share, so that a snapshot never pins much garbage in new keys.
+//! Pinned and unpinned keys are each held to these limits, so that a snapshot never pins much garbage in new keys.
 
 use std::collections::BTreeSet;
 
@@ -12,23 +13,23 @@ use super::state::State;
 use crate::batch;
 use crate::image::{SegmentId, Usage};
 
-/// Garbage, in percent of the live data.
+/// The garbage that compaction aims for. This and the next two limits are in percent of the live data.
 const GOAL_PERCENT: u64 = 25;
 const START_PERCENT: u64 = 30;
 const LIMIT_PERCENT: u64 = 40;
 const ROUND_FRACTION: u64 = 16;
-/// With a full quota, a key is compacted if this fraction of it is garbage.
+/// With a full quota, a key is compacted if at least one part in this many is garbage.
 const QUOTA_FRACTION: u64 = 8;
-/// What one round may write to full datanodes.
+/// The most bytes that one round may write to full datanodes.
 const OUT_OF_SPACE_ROUND_BYTES: u64 = 16 << 20;
-/// About twice what an extent takes in a checkpoint.
+/// The cost of an extent: about twice the bytes that it takes in a checkpoint.
 const EXTENT_COST_BYTES: u64 = 32;
-/// Garbage that is not worth any work. It is less on disks below 128 MB.
+/// The amount of garbage that is not worth compacting. Disks below 128 MB use a smaller value.
 const SLACK_BYTES: u64 = 4 << 20;
-/// What a key counts for beside its bytes, so that the small keys of frequent flushes are merged.
+/// The waste that each key counts as in addition to its garbage, so that the small keys of frequent flushes are merged.
 const KEY_OVERHEAD_BYTES: u64 = 32 << 10;
 /// A checkpoint is due after this many records, or after one for each [`EXTENTS_PER_RECORD`] extents if that is more.
-/// So the time to open a disk follows its extents, and checkpoints cost a constant per record.
+/// So the time to open a disk is proportional to its extents, and checkpoints have a constant cost per record.
 const RECORDS_MIN: u64 = 512;
 const EXTENTS_PER_RECORD: u64 = 256;
 
@@ -47,28 +48,28 @@ pub enum Urgency {
 }
 
 impl Urgency {
-    /// Whether the round works in a reserve, and so may only do what frees space at once.
+    /// Whether the round uses a reserve, and so may only do what frees space at once.
     pub fn is_shortage(self) -> bool {
         !matches!(self, Self::Routine | Self::Closing | Self::Throttled)
     }
 }
 
-/// The space of a disk at one moment, in bytes.
+/// The space usage of a disk at one moment. Sizes are in bytes.
 pub struct Space {
     pub slack: u64,
     /// The log keys that compaction could free.
     candidates: Vec<(SegmentId, Usage)>,
-    /// Those that it could free once their pins are gone.
+    /// The log keys that compaction could free once their pins are gone.
     pinned: Vec<(SegmentId, Usage)>,
     live: u64,
-    /// Since the pins were read.
+    /// The bytes that clients have overwritten since the pins were last read.
     overwritten: u64,
-    /// In keys that the next checkpoint frees.
+    /// The bytes of the keys that the next checkpoint frees.
     released: u64,
-    /// What becomes garbage when the pending batches are committed.
+    /// The bytes that become garbage when the pending batches are committed.
     pending: u64,
     extents: u64,
-    /// Since the last checkpoint.
+    /// The number of log records since the last checkpoint.
     records: u64,
 }
 
@@ -110,7 +111,7 @@ impl Space {
         self.overwritten > self.slack + self.live / ROUND_FRACTION
     }
 
-    /// What clients may still overwrite.
+    /// The bytes that clients may still overwrite before they have to wait for compaction.
     pub fn credit(&self) -> u64 {
         let keys = self.candidates.iter().chain(&self.pinned);
         let garbage: u64 = keys.map(|(_, usage)| usage.garbage()).sum();
@@ -187,7 +188,7 @@ impl Space {
         let (mut victims, mut growth, mut freed) = (Vec::new(), 0, 0);
         for (id, usage) in candidates {
             growth += usage.live + earned_credit(&usage);
-            // The round writes a key too. One that frees no more than that would be repeated for ever.
+            // A round also writes a key. A round that freed no more than that key's overhead would be repeated forever.
             if freed > overhead && (freed >= excess || growth > growth_max) {
                 break;
             }
@@ -198,7 +199,7 @@ impl Space {
     }
 }
 
-/// What clients may overwrite once a key is compacted.
+/// The bytes that clients may additionally overwrite once this key is compacted.
 pub fn earned_credit(usage: &Usage) -> u64 {
     usage.garbage() / 2
 }

@@ -23,7 +23,7 @@ pub enum Role {
     /// A write has arrived, and the control key may name this writer.
     Candidate,
     Writer,
-    /// Its clients have gone, and it only compacts.
+    /// The session's clients have gone, and it only compacts.
     Released,
 }
 
@@ -32,11 +32,11 @@ pub enum Role {
 pub enum JournalUse {
     #[default]
     Active,
-    /// The control key may say that it is idle. Only a confirmed update rules out that an earlier attempt takes effect later.
+    /// The control key may already mark the journal as idle. Only a confirmed update rules out that an earlier attempt takes effect later.
     Suspending,
-    /// The control key says that it is idle.
+    /// The control key marks the journal as idle.
     Suspended,
-    /// The control key may no longer say so.
+    /// The mark is being removed from the control key.
     Resuming,
 }
 
@@ -44,22 +44,22 @@ pub enum JournalUse {
 pub struct State {
     pub role: Role,
     pub image: Image,
-    /// The size for clients. The log may not have it yet.
+    /// The size that clients see. After a disk has grown, the log may not have it yet.
     pub size: u64,
-    /// Follows the control key.
+    /// Whether the disk is a flattened clone, as last read from the control key.
     pub is_flat: bool,
     pub open: Batch,
-    /// In the order of their sequence numbers, from the image's `next` on.
+    /// The sealed batches that are not committed yet, ordered by sequence number from the image's `next` on.
     pub sealed: VecDeque<Sealed>,
-    /// The open batch is to be sealed as soon as the window has space.
+    /// Whether the open batch is to be sealed as soon as the window has space.
     pub must_seal: bool,
     pub journal: Option<Journal>,
     pub journal_use: JournalUse,
-    /// Its share of the budget, if it has one; see `memory.rs`.
+    /// The disk's share of the memory budget, if there is a budget; see `memory.rs`.
     pub memory: Option<Share>,
     /// When a client last wrote or trimmed.
     pub last_write: Option<Instant>,
-    /// How much of the journal the batches have.
+    /// The position in the journal up to which its entries are in batches.
     pub journaled: Option<JournalPosition>,
     /// The image's `next` and `released_bytes` at the last checkpoint.
     pub checkpointed: (u64, u64),
@@ -67,18 +67,18 @@ pub struct State {
     pub credit: u64,
     /// The bytes that clients have overwritten since compaction last read the pins.
     pub overwritten_bytes: u64,
-    /// A client has found no credit.
+    /// Whether a client's write has found no credit left.
     pub is_throttled: bool,
     pub quota: Quota,
-    /// When the last successful check began that the log has this writer's records.
+    /// The start time of the last check that found this writer's records in the log.
     pub confirmed: Option<Instant>,
     /// The highest generation of the control key so far.
     pub control_generation: Option<u64>,
     pub failure: Option<DiskError>,
 }
 
-/// After a quota has rejected a batch, writes wait while maintenance frees space. They fail if a whole round finds none.
-/// Full datanodes count as a quota too, except that writes go on waiting, as in any other outage.
+/// The state of a disk whose quota is exceeded. After a quota has rejected a batch, writes wait while maintenance frees space, and fail if
+/// a whole round frees nothing. Full datanodes count as a quota too, except that writes keep waiting, as in any other outage.
 #[derive(Default)]
 pub struct Quota {
     pub is_exceeded: bool,
@@ -86,14 +86,14 @@ pub struct Quota {
     pub grace_bytes: u64,
     /// The batches before this sequence number may use the reserve, because something that frees space is queued behind them.
     pub reserve_end: u64,
-    /// The rounds that have begun.
+    /// The number of rounds that have begun to free space.
     pub rounds: u64,
-    /// The last round that found no space.
+    /// The last round that freed nothing, and the error for the waiting writes.
     pub rejection: Option<(u64, DiskError)>,
 }
 
 impl Quota {
-    /// The error for a request that arrived after so many rounds had begun.
+    /// Returns the error for a request that arrived when `rounds` rounds had begun, if a later round has freed nothing.
     pub fn rejection_after(&self, rounds: u64) -> Option<DiskError> {
         self.rejection.clone().filter(|(round, _)| *round > rounds).map(|(_, error)| error)
     }
@@ -109,9 +109,9 @@ pub struct Sealed {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Progress {
     Storing,
-    /// A quota has rejected it. It waits until space was freed, or it may use the reserve.
+    /// A quota has rejected the batch. It waits until space is freed, or until it may use the reserve.
     OverQuota(DiskError),
-    /// It is retried, but only an operator can help, so requests fail instead of waiting.
+    /// The batch is retried, but only an operator can help, so requests fail instead of waiting.
     Stalled(DiskError),
     Stored,
 }
@@ -144,7 +144,7 @@ impl State {
         })
     }
 
-    /// The last committed record and the stored ones behind it. No collection deletes them.
+    /// The last committed record and the stored ones after it. Garbage collection does not delete them while they are the newest.
     pub fn newest_records(&self) -> impl Iterator<Item = RecordId> {
         let stored = self.sealed.iter().filter(|sealed| sealed.progress == Progress::Stored);
         self.image.head.last.into_iter().chain(stored.map(|sealed| sealed.record.id()))
@@ -180,7 +180,8 @@ impl State {
         Ok(())
     }
 
-    /// Takes in the control key. `known` is the generation from before it was read.
+    /// Updates the state from the control key. `known` is the highest generation from before the key was read: a lower one means that the
+    /// OM was restored, and a missing key that the disk was deleted.
     pub fn observe(&mut self, key: &ControlKey, known: Option<u64>) -> Result<()> {
         if key.generation < known {
             return Err(if key.generation.is_some() { log_went_back() } else { DiskError::Fenced });

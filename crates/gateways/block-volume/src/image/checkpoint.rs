@@ -1,7 +1,7 @@
-//! An image as a checkpoint, and back.
+//! Converts an image to a checkpoint, and back.
 //!
-//! A writer takes its checkpoint in small steps, between which the image changes. Later records only add extents in later log keys,
-//! which the capture skips, and they hand it whatever they remove ahead of its cursor.
+//! A writer captures its checkpoint in small steps, between which the image changes. The result is still the image as it was at the start:
+//! the capture skips extents in later log keys, and `Image::remove` hands it the extents that are removed ahead of its cursor.
 
 use std::ops::Range;
 
@@ -18,10 +18,10 @@ const SEQUENCE_MAX: u64 = 1 << 62;
 /// An image as it was at one moment.
 #[derive(Clone, Debug)]
 pub struct Capture {
-    /// Without its extents.
+    /// The checkpoint without its extents.
     checkpoint: Checkpoint,
     extents: Vec<(Range<u64>, Location)>,
-    /// It has all extents before this offset.
+    /// All extents before this offset have been captured.
     cursor: u64,
 }
 
@@ -30,7 +30,7 @@ impl Checkpoint {
         self.segments.iter().map(CheckpointSegment::id)
     }
 
-    /// The bytes that it reads of each log key. The pin of a restored clone has no extents, and counts as reading whole keys.
+    /// Returns the bytes that this map reads of each log key. The pin of a restored clone has no extents, and counts as reading whole keys.
     pub fn bytes_by_segment(&self) -> Vec<(SegmentId, u64)> {
         let is_whole = self.extent_lengths.is_empty();
         let start = |it: &CheckpointSegment| (it.id(), if is_whole { it.bytes } else { 0 });
@@ -72,7 +72,7 @@ impl Capture {
             segments: image.identities().map(segment).collect(),
             ..Checkpoint::default()
         };
-        // Writes split extents meanwhile, and growing the list would copy it under the disk's lock.
+        // The list gets spare capacity, because writes split extents meanwhile and growing it would copy it under the disk's lock.
         Self { checkpoint, extents: Vec::with_capacity(2 * image.extents.len()), cursor: 0 }
     }
 

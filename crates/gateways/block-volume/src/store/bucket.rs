@@ -24,21 +24,21 @@ use super::{Condition, Identity, KeyStatus, Listing, Object, Put, Store};
 use crate::error::{DiskError, Result};
 use crate::format;
 
-/// Keys whose block locations are cached.
+/// The most keys whose block locations are cached.
 const LOCATIONS_MAX: usize = 16_384;
 /// Tokens expire, replicas move, and a conversion replaces the blocks, so locations are looked up again after this time.
 const LOCATION_LIFETIME: Duration = Duration::from_secs(60);
 const LIST_PAGE: u32 = 1_000;
 const DELETE_BATCH: usize = 1_000;
-/// Links that are followed to the bucket that holds the keys.
+/// The most bucket links that are followed to the bucket that holds the keys.
 const LINKS_MAX: usize = 64;
 /// The property that holds the note of a key, in hexadecimal.
 const NOTE: &str = "disk-note";
 
-/// A bucket, with the rights of one user.
+/// A bucket, accessed with the permissions of one user.
 pub struct BucketStore {
     client: OzoneClient,
-    /// Never a link, which could be changed to another bucket.
+    /// The bucket that holds the keys. It is never a link, because a link could be changed to another bucket.
     bucket: Bucket,
     locations: Cache<String, Arc<LogKey>>,
 }
@@ -119,7 +119,7 @@ impl BucketStore {
     /// Looks the bucket up.
     ///
     /// # Errors
-    /// It does not exist, or the user may not read it.
+    /// The bucket does not exist, or the user may not read it.
     pub async fn open(client: OzoneClient, volume: &str, bucket: &str) -> Result<Self> {
         let client = client.for_disks(DiskRequest::WithinQuota);
         let mut names = (volume.to_owned(), bucket.to_owned());
@@ -194,7 +194,7 @@ impl BucketStore {
             noted => noted,
         };
         let identity = Identity { writer, bytes: key.summary.data_size };
-        // Each read clones the key.
+        // The note is dropped from the cached key, because each read clones the key.
         key.metadata.remove(NOTE);
         Ok(Arc::new(LogKey { key, identity, looked_up: Instant::now() }))
     }

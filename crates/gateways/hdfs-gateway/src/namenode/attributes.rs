@@ -11,7 +11,7 @@ use crate::proto::{
     QuotaRequest, SetTimesRequest, Text, XattrsReply, XattrsRequest,
 };
 
-/// By their numbers.
+/// The namespaces of extended attributes, indexed by their numbers in the protocol.
 const NAMESPACES: [&str; 5] = ["user", "trusted", "security", "system", "raw"];
 const MAY_CREATE: u32 = 1;
 const MAY_REPLACE: u32 = 2;
@@ -50,7 +50,7 @@ impl NamenodeCall<'_> {
             .map(|()| Empty {})
     }
 
-    /// The Go client sends an empty name for what is to stay.
+    /// An empty name counts as absent, because the Go client sends one for a user or group that is to stay unchanged.
     pub(super) async fn set_owner(&self, request: OwnerRequest) -> Result<Empty> {
         let [user, group] =
             [request.user, request.group].map(|name| name.filter(|it| !it.is_empty()));

@@ -43,7 +43,7 @@ impl NamenodeCall<'_> {
         })
     }
 
-    /// No block has to be recovered, so the file is ready at once.
+    /// Always returns true: no block has to be recovered, so the file is ready at once.
     pub(super) async fn truncate(&self, request: NumberRequest) -> Result<Flag> {
         self.namespace
             .truncate(&self.path(&request.path).await?, request.value.cast_signed())

@@ -1,7 +1,7 @@
-//! Which calls a gateway in an Ozone Manager passes on, and to whom: those that need the process with a file's data.
+//! Decides which calls a gateway in an Ozone Manager forwards, and where to. These are the calls that need the process with a file's data.
 //!
-//! It opens a file itself, and closes one that got no data. With the first block, the gateway in a datanode resumes the file, as after
-//! a failover between gateways. The lease records that gateway, so every leader finds it.
+//! The gateway in the Ozone Manager opens a file itself, and closes one that got no data. With the first block, a gateway in a datanode
+//! resumes the file, as after a failover between gateways. The lease records that gateway, so any later leader finds it.
 
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
@@ -16,11 +16,11 @@ use crate::proto::{
 
 /// What a call does with an open file.
 enum Purpose {
-    /// It continues the file, and names the ports that its client has failed to reach.
+    /// The call continues the file. The list has the UUIDs of the ports that the client has failed to reach.
     Data(Vec<String>),
-    /// It follows a failed pipeline.
+    /// The call recovers from a failed pipeline.
     Recovery,
-    /// It shows that the client has written nothing, or needs nothing.
+    /// The call shows that the client has written nothing, or it needs none of the file's data.
     NoData,
 }
 
@@ -34,7 +34,7 @@ impl NamenodeCall<'_> {
         Ok(self.dispatch(self.method, request)?.await?)
     }
 
-    /// `None` if the call is served here.
+    /// Returns where to forward the call, or `None` if it is served here.
     async fn route(&self, request: Bytes) -> Result<Option<Route>> {
         let Some((file, purpose)) = self.open_file_of(request).await? else { return Ok(None) };
         let mut route = Route { client: file.holder.client.clone(), ..Route::default() };

@@ -1,4 +1,4 @@
-//! The NameNode's `ClientProtocol`: which call goes where.
+//! The NameNode's `ClientProtocol`: the dispatch of its calls to their handlers, and the retry cache.
 
 mod attributes;
 mod changes;
@@ -50,7 +50,7 @@ const AT_MOST_ONCE: [&str; 13] = [
 
 pub struct NameNode {
     shared: Arc<Shared>,
-    /// By their origin, also for the calls that are no single request to the Ozone Manager.
+    /// The retry cache: replies by their [`origin`]. It also covers calls that take more than one request to the Ozone Manager.
     replies: Cache<u128, Bytes>,
     /// When the delegation token of each connection was last found not to be cancelled.
     confirmed: Cache<(SocketAddr, Arc<[u8]>), Instant>,
@@ -70,7 +70,8 @@ impl NamenodeCall<'_> {
     }
 }
 
-/// `None` for a client that does not count its retries: it may number the calls of each connection from the start.
+/// Returns an id that all retries of a call share. A client that does not count its retries gets `None`, because it may reuse call ids on
+/// each connection.
 fn origin(context: &CallContext, method: &str, request: &[u8]) -> Option<CallOrigin> {
     let parts = [
         &context.client_id[..],
@@ -141,7 +142,7 @@ calls! {
     "create" => create,
     "append" => append,
     "addBlock" => add_block,
-    // A block is only a position in its file, and a pipeline only a list for the client.
+    // These have nothing to do: a block is only a position in its file, and a pipeline only a list for the client.
     "abandonBlock" | "updatePipeline" => nothing,
     "getAdditionalDatanode" => additional_node,
     "updateBlockForPipeline" => update_block,
@@ -167,7 +168,8 @@ calls! {
     "modifyAclEntries" | "removeAclEntries" | "removeDefaultAcl" | "removeAcl" | "setAcl" => edit_acl,
     "setXAttr" => set_xattr,
     "removeXAttr" => remove_xattr,
-    // `setErasureCodingPolicy` is unknown, as in Hadoop 2: MapReduce accepts only that error for its staging directory.
+    // `setErasureCodingPolicy` is left out, so it fails as an unknown method, as in Hadoop 2. MapReduce accepts only that error for its
+    // staging directory.
     unsupported: "createSymlink" "setStoragePolicy" "unsetStoragePolicy" "getStoragePolicy" "satisfyStoragePolicy" "disallowSnapshot"
         "createEncryptionZone" "unsetErasureCodingPolicy" "listCorruptFileBlocks" "listOpenFiles"
         "getBatchedListing"

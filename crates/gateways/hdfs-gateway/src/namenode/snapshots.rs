@@ -12,7 +12,7 @@ use crate::proto::{
 };
 
 impl NamenodeCall<'_> {
-    /// Clients put the trash of a path into the snapshottable directory above it, which is where Ozone has it.
+    /// Lists the buckets. Clients put the trash of a path into the snapshottable directory above it, which is where Ozone has it.
     pub(super) async fn snapshottable_directories(&self, _: Empty) -> Result<SnapshottableReply> {
         let listing = self.namespace.snapshottable_listing().await?.into_iter();
         let directories = Vec::from_iter(listing.map(|it| snapshottable_reply::Directory {
@@ -86,7 +86,8 @@ impl NamenodeCall<'_> {
         })
     }
 
-    /// The client makes the same report from three lists. Their ids only have to tie each entry to its directory.
+    /// Returns the diff as three lists, from which the client builds the report of [`Self::diff`]. The ids only have to tie each entry to
+    /// its directory.
     pub(super) async fn diff_listing(&self, request: SnapshotRequest) -> Result<DiffListingReply> {
         let cursor = diff_listing_reply::Cursor { path: String::new(), index: -1 };
         let mut report =

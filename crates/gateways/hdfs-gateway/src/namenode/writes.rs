@@ -18,11 +18,11 @@ use crate::proto::{
 
 const CREATE: u32 = 1;
 const OVERWRITE: u32 = 2;
-/// Write-ahead logs set it, because `hflush` does nothing for an erasure-coded file.
+/// The create flag that rules out erasure coding. Write-ahead logs set it, because `hflush` does nothing for an erasure-coded file.
 const SHOULD_REPLICATE: u32 = 0x80;
-/// A client replaces failed nodes for as long as it gets new ones.
+/// The limit of failed nodes for one block. Without it, a client would replace failed nodes for as long as it gets new ones.
 const FAILED_NODES_MAX: usize = 100;
-/// For open files that only this gateway knows by an id.
+/// The ids of open files that have no lease in the Ozone Manager. Only this gateway knows these ids.
 const LOCAL_IDS: std::ops::Range<u64> = 1 << 62..1 << 63;
 
 impl NamenodeCall<'_> {
@@ -39,7 +39,7 @@ impl NamenodeCall<'_> {
         })
     }
 
-    /// Keeps a file that was just opened for its client.
+    /// Adds a file that was just opened to the lease table, and returns its status for the client.
     async fn keep(&self, client: &str, path: Path, opened: Opened) -> Result<proto::FileStatus> {
         let mut status = self.encode(opened.entry.clone());
         if opened.leased.is_none() {
@@ -66,12 +66,12 @@ impl NamenodeCall<'_> {
         self.shared.leases.file(self.shared, self.file_ref(client, path, id).await?)
     }
 
-    /// The caller's open file, which it names by the path under which it opened it. Old clients send no id.
+    /// Identifies the caller's open file. Clients name it by the path under which they opened it, and old clients send no id.
     pub(super) async fn file_ref(&self, client: &str, path: &str, mut id: u64) -> Result<FileRef> {
         let (holder, leases) = (self.holder(client), &self.shared.leases);
         let path = match found(self.namespace.resolve(path).await)? {
             Some(path) => path,
-            // The path begins with the id of what has been replaced or deleted since.
+            // The path is below `/.reserved/.inodes/ID`, and that inode has been replaced or deleted since.
             None => Path { text: self.namespace.path_of(id).await?, is_raw: false },
         };
         leases.renew(&holder);
@@ -93,7 +93,7 @@ impl NamenodeCall<'_> {
         Ok(FileRef { holder, id, path: path.text, leased })
     }
 
-    /// The client's replication and block size are ignored: the bucket decides.
+    /// Creates a file. The client's replication and block size are ignored, because the bucket decides.
     pub(super) async fn create(&self, request: CreateRequest) -> Result<StatusReply> {
         let path = self.namespace.resolve(&request.path).await?;
         let create = Create {
@@ -116,7 +116,7 @@ impl NamenodeCall<'_> {
         Ok(StatusReply { status: Some(self.keep(&request.client, path, opened).await?) })
     }
 
-    /// The reply has no last block, so the client begins a new one.
+    /// Opens a file for appending. The reply has no last block, so the client begins a new one.
     pub(super) async fn append(&self, request: AppendRequest) -> Result<AppendReply> {
         let path = self.namespace.resolve(&request.path).await?;
         let lease = self.new_lease(&request.client)?;
@@ -150,7 +150,7 @@ impl NamenodeCall<'_> {
         })
     }
 
-    /// A token for any gateway, or the reason why the pipeline has failed for good.
+    /// Returns the block with a replacement node and a token that any gateway accepts. Fails with the cause if the write cannot continue.
     async fn recover_block(
         &self,
         client: &str,
@@ -165,7 +165,7 @@ impl NamenodeCall<'_> {
         Ok(BlockReply { block: self.shared.writable(block, &holder, nodes, None) })
     }
 
-    /// The Go client calls this after each block too.
+    /// Gives a block a new generation stamp for a pipeline recovery. The Go client also calls this after each block.
     pub(super) async fn update_block(&self, request: UpdateBlockRequest) -> Result<BlockReply> {
         let block =
             Block { generation: request.block.generation.saturating_add(1), ..request.block };
@@ -185,7 +185,7 @@ impl NamenodeCall<'_> {
         }
     }
 
-    /// What was acknowledged is durable already, so only `UPDATE_LENGTH` has work to do.
+    /// Acknowledged data are durable already, so only an hsync with `UPDATE_LENGTH` has work to do.
     pub(super) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
         let file = self.held(&request.client, &request.path, request.file_id()).await?;
         if request.last_block_length() >= 0 {
@@ -212,7 +212,7 @@ impl NamenodeCall<'_> {
         }
     }
 
-    /// Whether an earlier attempt of this call has closed the file. HDFS also accepts a call for an empty file.
+    /// Whether an earlier attempt of this `complete` call has closed the file. As in HDFS, a first attempt is accepted too if the file is empty.
     async fn is_complete(&self, file: &FileRef, length: Option<u64>) -> bool {
         let text = self.namespace.path_of(file.id).await.unwrap_or_else(|_| file.path.clone());
         self.namespace.file_status(&Path { text, is_raw: false }).await.is_ok_and(|it| {

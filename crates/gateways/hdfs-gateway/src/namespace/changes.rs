@@ -14,16 +14,16 @@ use super::{Namespace, Path, change_at, or_else};
 use crate::exception::{Class, Exception, Result, found};
 
 pub const HSYNC_REQUIRED: &str = "Writing over hdfs:// requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
-/// `dfs.replication.max`.
+/// The default of HDFS's `dfs.replication.max`.
 const REPLICATION_MAX: u64 = 512;
 
-/// Names one lease that the Ozone Manager keeps. A later lease on the same file has a higher one.
+/// Identifies one lease that the Ozone Manager keeps. A later lease on the same file has a higher epoch.
 pub type Epoch = std::num::NonZeroU64;
 
 /// A file that was opened for writing.
 pub struct Opened {
     pub entry: Entry,
-    /// `None` if another gateway has served the same call first.
+    /// The writer of the file; `None` if another gateway has served the same call first.
     pub writer: Option<KeyWriter>,
     pub space_quota: Option<u64>,
     /// Where the file is, if the Ozone Manager keeps its lease.
@@ -87,7 +87,7 @@ impl Namespace {
         Ok(opened)
     }
 
-    /// Creates or appends, but only with a lease, by which another gateway can continue the file.
+    /// Creates or appends to a file, and fails unless the Ozone Manager keeps a lease, by which another gateway can continue the file.
     pub async fn open_leased(
         &self,
         path: &Path,
@@ -101,7 +101,7 @@ impl Namespace {
         }
     }
 
-    /// Where an open file is being written; `None` if the user has no lease on it. `last_seen` may be outdated.
+    /// Returns which gateway writes an open file; `None` if the user has no lease on it. `last_seen` is a location that may be outdated.
     pub async fn writer_of(&self, last_seen: &Location, file_id: u64) -> Result<Option<Reply>> {
         let (client, id) = (self.fs.client(), object_id_of(file_id));
         let ask = async |Location { volume, bucket, path }: &Location| {
@@ -117,7 +117,7 @@ impl Namespace {
         }
     }
 
-    /// `check_unleased` runs first if the Ozone Manager does not see renewals.
+    /// Opens a file for appending. If the Ozone Manager does not see lease renewals, `check_unleased` runs first.
     pub async fn append(
         &self,
         path: &Path,
@@ -139,7 +139,7 @@ impl Namespace {
         or_else(renewed.map(drop), || async { Ok(()) }).await
     }
 
-    /// For the calls that may end without a change, which the Ozone Manager would reject.
+    /// Rejects a path in a snapshot. Calls that may send no change need this check, because the Ozone Manager then cannot reject them.
     fn check_outside_snapshots(&self, path: &Path) -> Result<()> {
         match self.fs.resolve_path(&path.text) {
             Ok(ResolvedPath::Key { key, .. })
@@ -152,7 +152,7 @@ impl Namespace {
         }
     }
 
-    /// Returns whether the file was open.
+    /// Recovers the lease of a file, and returns whether the file was open.
     pub async fn recover_lease(&self, path: &Path) -> Result<bool> {
         self.check_outside_snapshots(path)?;
         if !self.is_open(path).await? {
@@ -163,7 +163,7 @@ impl Namespace {
 
     pub async fn is_open(&self, path: &Path) -> Result<bool> {
         let entry = self.file_status(path).await?;
-        // The status of `ofs://` does not tell.
+        // An entry without an id comes from `ofs://`, whose status does not show whether a file is open.
         Ok(entry.is_open || entry.id == 0 && self.open(path).await?.key().is_hsynced())
     }
 
@@ -254,13 +254,13 @@ impl Namespace {
         self.change(path, Action::Truncate(length.try_into().map_err(negative)?)).await
     }
 
-    /// `chmod` and `chown`. Jobs call them on whatever they create, so they do nothing where no mode can be stored.
+    /// Serves `chmod` and `chown`. Jobs call them on whatever they create, so they succeed without effect where no mode can be stored.
     pub async fn set_permission(&self, path: &Path, action: Action) -> Result<()> {
         or_else(self.change(path, action).await, || async { self.status(path).await.map(drop) })
             .await
     }
 
-    /// A negative time stays as it is.
+    /// Sets the modification and access times. A negative value leaves that time unchanged.
     pub async fn set_times(&self, path: &Path, modification: i64, access: i64) -> Result<()> {
         let times =
             Times { modification: modification.try_into().ok(), access: access.try_into().ok() };
@@ -270,7 +270,7 @@ impl Namespace {
         .await
     }
 
-    /// Jobs raise the replication of their jars and ignore the result. A key keeps its replication config.
+    /// Validates the request, but the key keeps its replication config. Jobs raise the replication of their jars and ignore the result.
     pub async fn set_replication(&self, path: &Path, replication: u64) -> Result<bool> {
         let limit = match replication {
             0 => "is less than the required minimum of 1".to_owned(),
@@ -287,7 +287,7 @@ impl Namespace {
         )))
     }
 
-    /// -1 clears a quota, and the largest number leaves it.
+    /// Sets the name and space quotas. -1 clears a quota, and `i64::MAX` leaves it unchanged.
     pub async fn set_quota(&self, path: &Path, names: i64, bytes: i64) -> Result<()> {
         if names < -1 || bytes < -1 {
             return Err(Class::IllegalArgument

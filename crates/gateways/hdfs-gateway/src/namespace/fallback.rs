@@ -1,4 +1,4 @@
-//! HDFS's semantics and exceptions on top of `ofs://`, without modes, ids and leases in the Ozone Manager.
+//! HDFS's semantics and exceptions on top of `ofs://`, for paths where the Ozone Manager keeps no modes, ids or leases.
 
 use std::io::ErrorKind;
 
@@ -18,7 +18,7 @@ pub struct Fallback<'a> {
     pub fs: &'a OzoneFileSystem,
 }
 
-/// `asked` is the path of the request, whose own entry has no name.
+/// Converts a status of `ofs://`. `asked` is the path of the request, whose own entry has no name.
 pub fn entry_of(status: FileStatus, asked: &str) -> Entry {
     let is_file = !status.is_directory;
     Entry {
@@ -55,7 +55,7 @@ impl Fallback<'_> {
         match Box::pin(self.fs.status(path)).await {
             Ok(status) => Ok(Some(entry_of(status, path))),
             Err(error) if error.is_missing() => Ok(None),
-            // A name that no volume or bucket can have.
+            // No volume or bucket can have this name, so the path does not exist.
             Err(FsError::Illegal(text)) if !text.ends_with(ozone_client::fs::NOT_A_FILE_SYSTEM) => {
                 Ok(None)
             }
@@ -85,7 +85,7 @@ impl Fallback<'_> {
         })
     }
 
-    /// Tells a taken name from a file in place of a parent.
+    /// Maps a failed creation to HDFS's exception, which distinguishes an existing name from a parent that is a file.
     async fn creation_failure(self, path: &str, error: FsError) -> Exception {
         let parent = split(path).0;
         match error.kind() {
@@ -112,7 +112,7 @@ impl Fallback<'_> {
                 Class::FileNotFound.with(format!("Parent directory doesn't exist: {parent}"))
             );
         }
-        // Only administrators may create a volume, but anybody may ask for one that exists.
+        // Only administrators may create a volume, but `mkdirs` of an existing one must succeed for any user.
         if matches!(self.fs.resolve_path(path)?, ResolvedPath::Volume(_))
             && self.find(path).await?.is_some()
         {
@@ -133,7 +133,7 @@ impl Fallback<'_> {
         }
     }
 
-    /// An open file is taken over once the Ozone Manager's soft limit of its lease has passed.
+    /// Opens a file for appending. An open file is taken over once the Ozone Manager's soft limit of its lease has passed.
     pub async fn append(self, path: &str) -> Result<Opened> {
         let mut appended = Box::pin(self.fs.append(path)).await;
         if appended.as_ref().is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {

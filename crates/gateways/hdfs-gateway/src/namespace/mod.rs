@@ -1,4 +1,4 @@
-//! The calls of a NameNode, for both gateways.
+//! The operations of a NameNode, which the `hdfs://` and WebHDFS gateways share.
 //!
 //! In a FILE_SYSTEM_OPTIMIZED bucket each call is one request of [`om_proto::inode`], and the Ozone Manager knows HDFS's rules.
 //! Where that is unsupported, `fallback.rs` serves what `ofs://` can: volumes, LEGACY buckets, and older Ozone Managers.
@@ -32,9 +32,9 @@ pub struct Namespace {
     pub fs: Arc<OzoneFileSystem>,
     /// The block size that every file is reported with.
     pub block_bytes: u64,
-    /// For WebHDFS requests that name no mode.
+    /// The umask for WebHDFS requests that name no mode.
     pub umask: Umask,
-    /// The client's call, if its one change must take effect only once.
+    /// Identifies the client's call, if its single change must take effect only once despite retries.
     pub origin: Option<CallOrigin>,
     /// Whether the status of a directory has the number of its entries.
     pub counts_children: bool,
@@ -74,7 +74,7 @@ impl Namespace {
         self.support.calls.send(request, true)
     }
 
-    /// The fallback knows no modes, so it must not change a bucket that enforces them.
+    /// Sends a change. It may not fall back in a bucket that enforces modes, because the fallback does not know them.
     fn send_change<T>(
         &self,
         found: &TreePath,

@@ -7,14 +7,14 @@ use super::Namespace;
 use crate::exception::{Class, Exception, Result};
 
 pub const RESERVED: &str = "/.reserved";
-/// The id of HDFS's root. All others are above it.
+/// The file id of HDFS's root. All other ids are larger.
 const ROOT_ID: u64 = 16_385;
 
 /// A normalized path outside `/.reserved`.
 #[derive(Clone, Debug)]
 pub struct Path {
     pub text: String,
-    /// The client has named it below `/.reserved/raw`.
+    /// Whether the client has named the path below `/.reserved/raw`.
     pub is_raw: bool,
 }
 
@@ -35,7 +35,7 @@ pub fn below_reserved(path: &str) -> Option<&str> {
     path.strip_prefix(RESERVED).filter(|it| it.is_empty() || it.starts_with('/'))
 }
 
-/// The parent and the name.
+/// Splits a path into its parent and its last name.
 pub fn split(path: &str) -> (&str, &str) {
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
     (if parent.is_empty() { "/" } else { parent }, name)
@@ -49,7 +49,7 @@ pub fn join(directory: &str, name: &str) -> String {
     }
 }
 
-/// Object ids have their highest bit set, and would be negative in Java.
+/// Maps an object id to a file id. Object ids have their highest bit set, and would be negative in Java.
 pub fn file_id_of(object_id: u64) -> u64 {
     (object_id ^ 1 << 63).wrapping_add(ROOT_ID + 1)
 }
@@ -59,7 +59,7 @@ pub fn object_id_of(file_id: u64) -> u64 {
 }
 
 impl Namespace {
-    /// The id that clients see; 0 if there is none.
+    /// The file id that clients see; 0 if the entry has none.
     pub fn file_id(&self, entry: &Entry) -> u64 {
         match entry.id {
             0 => 0,

@@ -36,12 +36,12 @@ impl Namespace {
         }
     }
 
-    /// The status, if the user has this access.
+    /// Returns the status of a path, or fails if the user lacks this access.
     pub async fn access(&self, path: &Path, access: Access) -> Result<Entry> {
         self.entry(path, Question::Access(access.bits())).await
     }
 
-    /// The status of what must be a file.
+    /// Returns the status of a file, or fails if the path is a directory.
     pub async fn file_status(&self, path: &Path) -> Result<Entry> {
         Some(self.access(path, Access::default()).await?)
             .filter(|it| !it.is_directory)
@@ -59,7 +59,7 @@ impl Namespace {
     pub async fn open(&self, path: &Path) -> Result<FileHandle> {
         match Box::pin(self.fs.open_file(&path.text)).await {
             Ok(file) => Ok(file),
-            // The status tells in HDFS's words what is wrong with the path.
+            // If the path is at fault, the status call returns the exception that HDFS would.
             Err(error) => self.file_status(path).await.and(Err(error.into())),
         }
     }
@@ -89,7 +89,7 @@ impl Namespace {
         Ok(summary)
     }
 
-    /// Capacity and used bytes: those of the root bucket's quota, if there is one.
+    /// Returns the capacity and the used bytes. If the root is a bucket, these are its quota and its usage.
     pub async fn space(&self) -> Result<(u64, u64)> {
         const UNLIMITED: u64 = i64::MAX.cast_unsigned();
         let Ok((volume, bucket)) = self.fallback().bucket_at("/") else {
@@ -102,7 +102,8 @@ impl Namespace {
         ))
     }
 
-    /// Otherwise it is at the top of each bucket, where modes would not let users create it.
+    /// Whether the trash is in the users' home directories. By default it is at the top of each bucket, but enforced modes would not let
+    /// users create it there.
     pub async fn has_trash_in_homes(&self) -> bool {
         Box::pin(self.fs.tree_path("/", false))
             .await
@@ -120,7 +121,7 @@ impl Namespace {
 
     /// The trash roots that exist and that the user can see, with their paths.
     pub async fn trash_roots(&self, of_all_users: bool) -> Result<Vec<(String, Entry)>> {
-        // Each has a directory for each user, and the root is that or lies in it.
+        // Each place has one directory per user. The trash root is that directory with the suffix appended.
         let mut places = vec![("/user".to_owned(), "/.Trash")];
         if !self.has_trash_in_homes().await {
             let buckets = self.snapshottable_directories().await?.into_iter();
@@ -154,7 +155,7 @@ impl Namespace {
     }
 }
 
-/// `None` for what does not exist, or is not for this user.
+/// Returns `None` if the path does not exist or the user may not access it.
 fn visible<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.class == Class::AccessControl => Ok(None),

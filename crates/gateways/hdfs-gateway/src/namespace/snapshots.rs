@@ -36,7 +36,7 @@ fn failed(error: ClientError) -> Exception {
 }
 
 impl Namespace {
-    /// The paths and the status of the user's buckets.
+    /// Returns the path and the status of each of the user's buckets.
     pub(super) async fn snapshottable_directories(&self) -> Result<Vec<(String, Entry)>> {
         if !self.fs.is_rooted() {
             return Ok(Vec::from_iter(self.find("/").await?.map(|root| ("/".to_owned(), root))));
@@ -62,14 +62,14 @@ impl Namespace {
         let mut directories = Vec::new();
         for (text, entry) in self.snapshottable_directories().await? {
             let parent = if text == "/" { "" } else { split(&text).0 }.to_owned();
-            // A user may see a bucket, but not its snapshots.
+            // A user may be allowed to see a bucket but not its snapshots, which then count as none.
             let snapshots = self.snapshots(&Path { text, is_raw: false }).await.unwrap_or_default();
             directories.push(Snapshottable { entry, parent, snapshots: snapshots.len() as u32 });
         }
         Ok(directories)
     }
 
-    /// The volume and the bucket, and a client whose snapshots may have HDFS's names.
+    /// Fails unless the path is a bucket. Returns its volume and name, and a client that accepts HDFS's snapshot names.
     pub async fn snapshottable(&self, path: &Path) -> Result<(String, String, OzoneClient)> {
         if !self.status(path).await?.is_directory {
             return Err(Class::NotDirectory.with(format!("`{}': Is not a directory", path.text)));
@@ -82,7 +82,7 @@ impl Namespace {
         ))
     }
 
-    /// Returns the snapshot's path.
+    /// Creates a snapshot, and returns its path.
     pub async fn create_snapshot(&self, path: &Path, name: Option<&str>) -> Result<String> {
         let (volume, bucket, client) = self.snapshottable(path).await?;
         let snapshot =
@@ -116,7 +116,7 @@ impl Namespace {
         Ok(self.list(&Path { text: join(&path.text, DIRECTORY), is_raw: false }, "").await?.entries)
     }
 
-    /// The empty name is the present state.
+    /// Returns the differences between two snapshots. The empty name stands for the current state.
     pub async fn snapshot_diff(
         &self,
         path: &Path,

@@ -1,4 +1,5 @@
-//! Remembers that the Ozone Manager lacks a kind of request. It logs each of them, so they are tried only every two seconds.
+//! Remembers that the Ozone Manager does not support a kind of request. It logs each such request, so a rejected kind is retried only every
+//! two seconds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +12,7 @@ use crate::exception::{Class, Exception, Result};
 const CHECK_INTERVAL_MS: u64 = 2000;
 const UPGRADE_REQUIRED: &str = "This call requires that all Ozone Managers run this release of Ozonide, and that the upgrade is finalized";
 
-/// An Ozone Manager serves renewals also at a feature level that lacks the other requests.
+/// The support for each kind of request. Renewals are separate, because an Ozone Manager serves them even at a feature level that lacks the others.
 #[derive(Default)]
 pub struct Supported {
     pub calls: Support,
@@ -25,8 +26,8 @@ pub struct Support {
 }
 
 impl Support {
-    /// Fails with [`Class::Unsupported`] if the Ozone Manager lacks the request, or with [`Class::Io`] if the caller must not
-    /// fall back to other requests then.
+    /// Sends a request. If the Ozone Manager does not support it, the error is [`Class::Unsupported`], or [`Class::Io`] if the caller must
+    /// not fall back to other requests.
     pub async fn send<T>(
         &self,
         request: impl Future<Output = std::result::Result<T, ClientError>>,

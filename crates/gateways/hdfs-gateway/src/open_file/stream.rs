@@ -1,4 +1,4 @@
-//! What this gateway has of a file that is being written.
+//! The state of this gateway's writer for an open file.
 
 use ozone_gateway::Upload;
 
@@ -6,11 +6,11 @@ use crate::exception::Exception;
 
 #[derive(Default)]
 pub enum Stream {
-    /// Nothing. The next request resumes the file, if it can be.
+    /// This gateway has no writer. The next request resumes the file, if that is possible.
     #[default]
     Detached,
     Writing(Upload),
-    /// Its client cannot go on. The writer remains if it can still close the file with the data that has arrived.
+    /// The client cannot continue. The writer is kept if it can still close the file with the data that have arrived.
     Failed(Exception, Option<Upload>),
     /// This gateway has closed the file.
     Closed,
@@ -24,7 +24,7 @@ impl Stream {
         }
     }
 
-    /// The writer, for one call. Unless it is given back, as after an error or a cancellation, the stream stays detached.
+    /// Takes the writer for one call. If it is not put back, as after an error or a cancellation, the stream stays detached.
     pub fn take(&mut self) -> Option<Upload> {
         match std::mem::take(self) {
             Self::Writing(writer) => Some(writer),
@@ -35,7 +35,7 @@ impl Stream {
         }
     }
 
-    /// Keeps the first cause.
+    /// Marks the stream as failed, unless it has already failed or is closed.
     pub fn fail(&mut self, cause: &Exception) {
         if matches!(self, Self::Detached | Self::Writing(_)) {
             *self = Self::Failed(cause.clone(), self.take());

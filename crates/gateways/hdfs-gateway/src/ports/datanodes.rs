@@ -1,4 +1,4 @@
-//! The gateways in datanodes, as one in an Ozone Manager knows them from their heartbeats.
+//! The directory of the gateways in datanodes, which a gateway in an Ozone Manager builds from their heartbeats.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -31,13 +31,13 @@ pub struct Port {
     advertised: Advertisement,
     /// See [`id_of`].
     pub id: u64,
-    /// Its data port, with the UUID of the datanode.
+    /// The gateway's data port, with the UUID of the datanode.
     pub node: Datanode,
     pub rpc: SocketAddr,
     expiry: Instant,
 }
 
-/// The running ones.
+/// The running gateways in datanodes.
 #[derive(Default)]
 pub struct Directory {
     ports: Vec<Port>,
@@ -60,7 +60,7 @@ impl Port {
         let mut node =
             datanode(host, advertised.host_name(), *data_port, Some(advertised.datanode()));
         node.id.rpc_port = rpc.port().into();
-        // Spread out, so that no refresh resolves all names.
+        // The expiry is randomized, so that no single refresh resolves all names.
         let expiry = Instant::now() + ADDRESS_LIFETIME.mul_f64(rand::random_range(0.5..1.0));
         Self { id: id_of(advertised.datanode()), advertised, node, rpc, expiry }
     }
@@ -87,7 +87,7 @@ impl Directory {
         self.by_id.get(&id).map(|at| &self.ports[*at])
     }
 
-    /// The ports in the replicas' datanodes, and one more, since every port can serve every block.
+    /// Returns the ports in the replicas' datanodes, the client's host first, and one random other port, since every port can serve every block.
     pub(super) fn of_block(&self, replicas: Option<&Pipeline>, client: IpAddr) -> Vec<Datanode> {
         let replicas = replicas.map(Pipeline::read_order).unwrap_or_default();
         let mut ports: Vec<_> =
@@ -127,14 +127,14 @@ impl DatanodePorts {
         self.await_any(discovered.max(Instant::now() + 2 * REFRESH_INTERVAL)).await
     }
 
-    /// Waits for a gateway that may not have been heard yet, and until `deadline` for one that may return.
+    /// Waits for a gateway to appear: until `deadline` if there is one, and otherwise until all running gateways should have been discovered.
     pub async fn await_gateway(&self, id: u64, deadline: Option<Instant>) {
         let (mut changes, discovered) = (self.directory.subscribe(), self.started + DISCOVERY_TIME);
         let known = changes.wait_for(|it| it.find(id).is_some());
         let _ = timeout_at(deadline.unwrap_or(discovered), known).await;
     }
 
-    /// Completes when a gateway has stopped, or its heartbeats have.
+    /// Completes when a gateway has stopped, or its heartbeats have ceased.
     pub async fn until_lost(&self, port: &Port) {
         let mut changes = self.directory.subscribe();
         let _ = changes.wait_for(|it| it.find(port.id).is_none()).await;
@@ -158,7 +158,7 @@ impl DatanodePorts {
     }
 }
 
-/// A failed name lookup keeps the earlier address.
+/// Resolves the address of a gateway, unless the known one is still valid. If the name lookup fails, the known address is kept.
 async fn port_of(advertised: Advertisement, known: &Directory) -> Option<Port> {
     let known = known.find(id_of(advertised.datanode())).filter(|it| it.advertised == advertised);
     if known.is_some_and(|it| Instant::now() < it.expiry) {

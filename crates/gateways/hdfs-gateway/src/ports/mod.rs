@@ -18,7 +18,7 @@ use crate::proto::{Advertisement, Datanode, Token, datanode};
 
 pub enum DataPorts {
     Own(Box<OwnPort>),
-    /// For a gateway in an Ozone Manager, which no file data may enter.
+    /// The ports of the datanodes. A gateway in an Ozone Manager uses these, because no file data may enter its process.
     OfDatanodes(Arc<DatanodePorts>),
 }
 
@@ -44,7 +44,7 @@ impl DataPorts {
         }
     }
 
-    /// What heartbeats say about this gateway, whose RPC port is `rpc`; `None` until its datanode has registered.
+    /// Returns what heartbeats advertise about this gateway, whose RPC port is `rpc`; `None` until its datanode has registered.
     pub fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
         match self {
             Self::Own(port) => port.advertisement(rpc),
@@ -64,7 +64,7 @@ impl DataPorts {
         }
     }
 
-    /// Those that `client` can use.
+    /// Returns all data ports that `client` can use.
     pub fn all(&self, client: SocketAddr) -> Vec<Datanode> {
         match self {
             Self::Own(port) => vec![port.datanode_for(client)],

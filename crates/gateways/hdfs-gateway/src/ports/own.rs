@@ -17,7 +17,7 @@ use crate::users::Users;
 
 pub struct OwnPort {
     pub peers: Peers,
-    /// Set once the gateway listens there.
+    /// The RPC port, which is set once the gateway listens on it.
     pub rpc_port: OnceLock<u16>,
     pub(super) is_colocated: bool,
     address: BoundAddress,
@@ -51,7 +51,7 @@ impl OwnPort {
         self.in_datanode.as_ref().map(|it| &*it.uuid)
     }
 
-    /// How leases name this gateway; 0 unless it runs in a datanode.
+    /// The id by which leases name this gateway; 0 unless it runs in a datanode.
     pub fn id(&self) -> u64 {
         self.uuid().map_or(0, id_of)
     }
@@ -95,7 +95,7 @@ impl OwnPort {
         Some(datanode(host, host, data_port, uuid.as_deref()))
     }
 
-    /// With colocated gateways, those beside the replicas, the client's own host first. Then this one.
+    /// Returns the colocated gateways on the replicas' hosts, if any, and this gateway. The one on the client's own host comes first.
     pub(super) fn beside(
         &self,
         replicas: Option<&Pipeline>,
@@ -110,7 +110,7 @@ impl OwnPort {
             let ip = if self.uses_hostnames { &node.host } else { &node.ip };
             datanode(ip, &node.host, self.address.get().port().into(), None)
         });
-        // Of this gateway, the RPC port is known too.
+        // The RPC port is known only for this gateway.
         let beside = beside.map(|mut node| {
             node.id.rpc_port = if node.id.ip == own.id.ip { own.id.rpc_port } else { 0 };
             node

@@ -1,4 +1,4 @@
-//! Another gateway that clients can turn to when this one dies in the middle of a block.
+//! Finds a peer: another gateway that clients can fail over to when this one dies in the middle of a block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::proto::{Advertisement, Token};
 use crate::tokens::Purpose;
 use crate::users::Users;
 
-/// For each gateway of the cluster, so that their lookups together do not grow with the square of their number.
+/// The interval between lookups is this times the number of gateways, so that their total rate does not grow with that number.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
-/// For an Ozone Manager that lacks the method, or does not respond.
+/// The interval after a failed lookup, as when the Ozone Manager lacks the method or does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Peers {
     users: Arc<Users>,
     own: Mutex<Advertisement>,
-    /// With the time of the next lookup.
+    /// The last successor that was found, and the time of the next lookup.
     successor: tokio::sync::Mutex<(Option<Advertisement>, Instant)>,
 }
 
@@ -30,7 +30,7 @@ impl Peers {
         Self { users, own: Mutex::default(), successor: (None, Instant::now()).into() }
     }
 
-    /// In a secure cluster it is signed, since clients send data and tokens to a peer.
+    /// Encodes this gateway's advertisement. In a secure cluster it is signed, since clients send data and tokens to a peer.
     pub fn advertise(&self, own: Advertisement) -> Vec<u8> {
         let own = Advertisement { root: root(&self.users), ..own };
         let identifier = own.encode_to_vec();
@@ -44,7 +44,7 @@ impl Peers {
         .encode_to_vec()
     }
 
-    /// The next running gateway with the same root, in the order of their addresses. Its host is empty if it is this one's.
+    /// Returns the next running gateway with the same root, in the order of their addresses. Its host is empty if it runs on this gateway's host.
     pub async fn successor(&self) -> Option<Advertisement> {
         // A call that arrives during a lookup waits for it. A block without a peer would be lost with this gateway.
         let (successor, due) = &mut *self.successor.lock().await;
@@ -54,7 +54,7 @@ impl Peers {
             let Some((running, count)) = found else { return successor.clone() };
             let own = self.own.lock().clone();
             let order = |it: &Advertisement| (it.host.clone(), it.data_port);
-            // An Ozone Manager forwards a writer's calls only to datanodes, so its data must not go to a separate gateway.
+            // An Ozone Manager forwards a writer's calls only to gateways in datanodes, so the peer of such a gateway must be in a datanode too.
             let suits = |it: &Advertisement| own.datanode.is_none() || it.datanode.is_some();
             let peers = running.into_iter().filter(|it| order(it) != order(&own) && suits(it));
             let mut next = peers.min_by_key(|it| (order(it) < order(&own), order(it)));
@@ -93,7 +93,7 @@ mod tests {
     use crate::fake_cluster::{ADDRESS, FakeCluster};
     use crate::ports::DataPorts;
 
-    /// A running gateway, in a datanode if that is named.
+    /// Registers a running gateway, which is in a datanode if one is named.
     fn start(cluster: &FakeCluster, host: &str, datanode: Option<&str>) -> Peers {
         let (peers, datanode) = (Peers::new(cluster.users()), datanode.map(str::to_owned));
         let mut gateway = Gateway::new(Kind::Hdfs, host.to_owned(), ADDRESS);

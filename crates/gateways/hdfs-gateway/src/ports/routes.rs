@@ -1,4 +1,4 @@
-//! The address at which each client reaches this host. Finding it takes five system calls, and every open needs it.
+//! Caches the address at which each client reaches this host. Finding it takes five system calls, and every open needs it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use quick_cache::sync::Cache;
 const CLIENTS_CACHED_MAX: usize = 16_384;
 /// A changed route or address is noticed after this time.
 const LIFETIME: Duration = Duration::from_secs(5);
-/// Any port will do.
+/// The destination port of the route lookup. Any port works, because nothing is sent.
 const PORT: u16 = 9;
 
 pub struct Routes(Cache<IpAddr, (IpAddr, Instant)>);

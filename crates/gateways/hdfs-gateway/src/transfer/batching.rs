@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
-/// Half of the 80 packets that Hadoop's client leaves unacknowledged, so that it sends during the hsync.
+/// The most packets that share an hsync. This is half of the 80 that Hadoop's client leaves unacknowledged, so it keeps sending during the hsync.
 const PACKETS_MAX: usize = 40;
 /// A packet of this size was sent because it was full, and probably not by a flush.
 const FULL_PACKET_BYTES: usize = 60 << 10;
@@ -14,12 +14,12 @@ const LINGER: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub struct Batching {
-    /// The client has stopped after this many packets, so it may wait for their acks. The Go client's window has about six.
+    /// The number of packets after which the client has last stopped, probably to wait for their acks. The Go client's window has about six.
     window: Option<usize>,
 }
 
 impl Batching {
-    /// Whether another packet joins the `count` that have no ack, of which the last has `length` bytes.
+    /// Whether another packet follows and should share the hsync. `count` packets are unacknowledged, and the last one has `length` bytes.
     pub async fn has_more(
         &mut self,
         socket: &mut (impl AsyncBufRead + Unpin),
@@ -36,7 +36,7 @@ impl Batching {
             return has_more;
         }
         let waited = tokio::time::timeout(LINGER, next).await;
-        // After a single packet, a pause is that of a slow writer or a flush.
+        // A pause after a single packet indicates a slow writer or a flush, and not a window.
         waited.inspect_err(|_| self.window = Some(count).filter(|it| *it > 1)).unwrap_or(false)
     }
 }
@@ -58,7 +58,7 @@ mod tests {
         }
         assert_eq!(began.elapsed(), LINGER);
 
-        // It was only a pause.
+        // The client had only paused, so the window is forgotten.
         client.write_all(b"x").await.unwrap();
         assert!(batching.has_more(&mut socket, 6, FULL_PACKET_BYTES).await);
         socket.consume(1);

@@ -28,9 +28,9 @@ use crate::exception::{Class, Exception};
 use crate::gateway::Shared;
 use crate::proto::OperationReply;
 
-/// After a failed `accept`, such as for lack of file descriptors.
+/// The pause after a failed `accept`, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Clients reuse a connection for 3 s.
+/// How long an idle connection stays open. Clients reuse a connection for 3 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer may stall inside an operation (`dfs.datanode.socket.write.timeout`). Idle writers send heartbeats.
 const STALL_TIMEOUT: Duration = Duration::from_mins(8);
@@ -47,7 +47,7 @@ async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
 }
 
-/// Tells the client why its operation failed, and returns that to end the connection.
+/// Sends the client the reason why its operation failed, and returns it as the error that ends the connection.
 async fn reject(socket: &mut Socket, error: Exception) -> io::Error {
     let reply = OperationReply {
         status: if error.class == Class::InvalidToken { wire::TOKEN_ERROR } else { wire::ERROR },
@@ -137,7 +137,7 @@ async fn serve_with_sasl(
     }
 }
 
-/// Readers close their connection to seek.
+/// Whether the client has closed the connection. That is not a failure, because readers close their connection to seek.
 fn is_disconnect(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -145,7 +145,7 @@ fn is_disconnect(error: &io::Error) -> bool {
     )
 }
 
-/// `None` if the connection is closed or idle, or the gateway stops.
+/// Reads the next operation. Returns `None` if the connection is closed or idle, or the gateway stops.
 async fn next_operation(
     socket: &mut Socket,
     stop: &CancellationToken,

@@ -19,14 +19,14 @@ use crate::proto::{
     BlockGrant, BlockHeader, Checksum, ChecksumBlock, Empty, OperationReply, ReadBlock,
 };
 
-/// Bytes for each checksum, where they can exceed HDFS's 512. That is cheaper for both sides, and a datanode reads as much for one
-/// stored checksum.
+/// The bytes per checksum for clients that accept more than HDFS's 512. That is cheaper for both sides, and a datanode reads as much for
+/// one stored checksum.
 const LARGE_CHUNK_BYTES: usize = 16 << 10;
 const PACKET_BYTES: usize = 256 << 10;
 const COMPOSITE_CRC: i32 = 2;
 
-/// The protocol lets the server choose, but some clients work only with HDFS's default. The Go client reconnects without end if it
-/// has to skip more than 8 KB of a block's last chunk.
+/// Returns the bytes per checksum for a client. The protocol lets the server choose, but some clients work only with HDFS's default: the Go
+/// client reconnects endlessly if it has to skip more than 8 KB of a block's last chunk.
 fn chunk_bytes_for(client: &str) -> usize {
     match client.starts_with(JAVA_CLIENT) {
         true => LARGE_CHUNK_BYTES,
@@ -41,7 +41,7 @@ struct BlockReader<'a> {
     header: &'a BlockHeader,
     file: FileHandle,
     download: Download,
-    /// What is still to be read of the file.
+    /// The range of the file that is still to be read.
     rest: Range<u64>,
     has_begun: bool,
 }
@@ -51,7 +51,7 @@ async fn download(shared: &Shared, file: &FileHandle, range: &Range<u64>) -> Res
 }
 
 impl<'a> BlockReader<'a> {
-    /// `range` is within the block of the `grant`, which is that of the `header`.
+    /// Opens `range`, which is relative to the block of `grant`. `grant` comes from the token in `header`.
     async fn open(
         shared: &'a Shared,
         grant: &'a BlockGrant,
@@ -70,7 +70,7 @@ impl<'a> BlockReader<'a> {
             Err(error) => Box::pin(self.follow_rename(error.into())).await?,
         };
         self.rest.start += piece.as_ref().map_or(0, Bytes::len) as u64;
-        // A client that seeks does not read to the end.
+        // New locations are also cached after the first piece, because a client that seeks does not read to the end.
         if (!self.has_begun || piece.is_none())
             && let Some(key) = self.download.key_if_moved(self.file.key()).await
         {
@@ -80,10 +80,10 @@ impl<'a> BlockReader<'a> {
         Ok(piece)
     }
 
-    /// Continues a failed read if its file has another name by now.
+    /// Continues a failed read if the file has been renamed.
     ///
-    /// HDFS's client would have got new locations at its first failure, when the old name may still have been valid. Here it has seen
-    /// no failure, so its tokens stay outdated.
+    /// With HDFS, the client would have fetched new locations at its first failure, when the old name may still have been valid. Here it
+    /// has seen no failure, so its tokens stay outdated.
     async fn follow_rename(&mut self, error: Exception) -> Result<Option<Bytes>> {
         let found = self.shared.blocks.look_up(self.grant).await.ok();
         let name = &self.file.key().summary.name;
@@ -155,7 +155,7 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
         })?;
         let mut reader =
             BlockReader::open(shared, &grant, &request.header.base, first_offset..end).await?;
-        // Only a failure before the reply can be explained to the client.
+        // The first piece is read before the reply, because a later failure cannot be explained to the client.
         Ok::<_, Exception>((reader.next().await?, reader))
     };
     let (mut piece, mut reader) = match opened.await {

@@ -31,7 +31,7 @@ const KEY_BITS: &str = "dfs.encrypt.data.transfer.cipher.key.bitlength";
 const AES_CTR_NAME: &str = "AES/CTR/NoPadding";
 const AES_CTR: i32 = 2;
 const ERROR: i32 = 2;
-/// Clients skip the handshake on lower ports.
+/// The lowest port that can require SASL. Clients skip the handshake on privileged ports.
 const PORT_MIN: u16 = 1024;
 
 /// What the data port offers and requires.
@@ -39,7 +39,7 @@ const PORT_MIN: u16 = 1024;
 pub struct Sasl {
     /// The weakest level that is served. `None` serves plain connections too.
     required: Option<Protection>,
-    /// `None` leaves privacy to the ciphers of DIGEST-MD5.
+    /// The length of the AES keys. With `None`, privacy uses the ciphers of DIGEST-MD5.
     aes_key_bytes: Option<usize>,
 }
 
@@ -81,7 +81,7 @@ impl Sasl {
         DigestServer::for_data_transfer(offered.collect())
     }
 
-    /// Continues after the client's first message. There is no security layer at the level `authentication`.
+    /// Runs the handshake after the client's first message, and returns the security layer. The level `authentication` has none.
     pub(super) async fn handshake(
         self,
         socket: &mut Socket,
@@ -121,7 +121,7 @@ impl Sasl {
             server.accept(response.payload(), &digest::encode(&password_of(&identifier)))?;
         let mut reply = success(answer);
         let Some(mut seal) = seal else { return Ok((reply, None)) };
-        // A seal that only signs would send the keys in the clear.
+        // AES needs a seal that encrypts, because one that only signs would send the keys in the clear.
         let wants_aes = matches!(&seal, Seal::Digest(seal) if seal.encrypts())
             && response.ciphers.iter().any(|option| option.suite == AES_CTR);
         let Some(key_bytes) = self.aes_key_bytes.filter(|_| wants_aes) else {
@@ -146,7 +146,7 @@ fn success(payload: Vec<u8>) -> SaslMessage {
     SaslMessage { status: SUCCESS, payload: Some(payload.into()), ..SaslMessage::default() }
 }
 
-/// After a token error the client fetches a new token, which helps if the secret has been replaced.
+/// Sends the client a handshake error. After a token error the client fetches a new token, which helps if the secret has been replaced.
 async fn reject(socket: &mut Socket, reason: &str, is_token_error: bool) -> io::Error {
     let message = format!("SASL handshake failed: {reason}");
     let reply = SaslMessage {

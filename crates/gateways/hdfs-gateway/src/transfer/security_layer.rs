@@ -19,10 +19,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 
 use super::{STALL_TIMEOUT, wire, within};
 
-/// What the pipe holds in each direction. When it is full, the sender waits.
+/// The capacity of the pipe in each direction. When it is full, the sender waits.
 pub const PIPE_BYTES: usize = 128 << 10;
 const PIECE_BYTES: usize = Seal::PLAIN_BYTES_MAX;
-/// Hadoop's client wraps a whole packet and its header in one token, whatever buffer size was negotiated.
+/// The largest SASL token. Hadoop's client wraps a whole packet and its header in one token, whatever buffer size was negotiated.
 const TOKEN_BYTES_MAX: usize = wire::PACKET_BYTES_MAX + (64 << 10);
 
 /// One direction of `AES/CTR/NoPadding`.
@@ -39,9 +39,9 @@ impl AesCtr {
 }
 
 pub enum SecurityLayer {
-    /// SASL tokens, each behind its length as a u32.
+    /// SASL tokens, each preceded by its length as a u32.
     Wrapped(Seal),
-    /// A stream without frames.
+    /// An AES-CTR stream without frames.
     Aes { received: AesCtr, sent: AesCtr },
 }
 

@@ -28,14 +28,14 @@ struct Receiver<'a> {
     file: &'a OpenFile,
     /// The offset of the block in the file.
     start: u64,
-    /// Where its last packet ends.
+    /// The offset in the file at which the last packet ends.
     end: u64,
     epoch: Option<Epoch>,
-    /// An ack has a status for each.
+    /// The number of nodes in the pipeline. An ack has a status for each.
     nodes: usize,
     is_attached: bool,
     checksum: Checksum,
-    /// Sequence numbers.
+    /// The sequence numbers of the packets that are not acknowledged yet.
     unacknowledged: Vec<i64>,
     batching: Batching,
 }
@@ -57,7 +57,7 @@ fn file_of(shared: &Shared, header: &BlockHeader) -> Result<Arc<OpenFile>, Excep
     if grant.pool.as_ref() != Some(&header.block.pool) {
         return Err(Class::InvalidToken.with("The block token is not for a write of this file"));
     }
-    // HBase writes to all nodes of a pipeline at once. It then asks for one without this gateway.
+    // HBase writes to all nodes of a pipeline at once, so only the first may accept. HBase then asks for a pipeline without this gateway.
     if grant.gateway.is_some_and(|it| it != shared.instance) {
         return Err(
             Class::Io.with("This gateway takes the block only after its first node has failed")
@@ -71,7 +71,7 @@ fn file_of(shared: &Shared, header: &BlockHeader) -> Result<Arc<OpenFile>, Excep
     )
 }
 
-/// A client has the block copied to a new node of its pipeline. Every gateway has it already.
+/// Accepts a request to copy a block to a new node of its pipeline. Nothing is copied, because every gateway can already reach the data.
 pub async fn transfer(
     shared: &Shared,
     socket: &mut Socket,
@@ -83,7 +83,8 @@ pub async fn transfer(
     }
 }
 
-/// The file is resumed for the first packet: clients limit their recoveries from failed packets, but not from rejected connections.
+/// Receives a block. The file is resumed only for the first packet, because clients limit their recoveries from failed packets, but not
+/// from rejected connections.
 pub async fn block(shared: &Shared, socket: &mut Socket, request: WriteBlock) -> io::Result<()> {
     let file = &match file_of(shared, &request.header.base) {
         Ok(file) => file,

@@ -14,7 +14,7 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A value is quoted text, `0x` and hex, `0s` and base64, or plain text.
+/// Decodes the value of an extended attribute: quoted text, `0x` and hex, `0s` and base64, or plain text.
 fn decode_value(text: &str) -> Option<Vec<u8>> {
     match text.split_at_checked(2) {
         Some(("0x" | "0X", hex)) => (0..hex.len())

@@ -1,4 +1,4 @@
-//! The blocks of a file, for planning splits. All are on this gateway, through which the data passes.
+//! The block locations of a file, for planning splits. All blocks are on this gateway, through which the data pass.
 
 use ozone_http::axum::http::request::Parts;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ const RACK: &str = "/default-rack";
 /// A token whose four fields are empty.
 const NO_TOKEN: &str = "AAAAAA";
 
-/// `GETFILEBLOCKLOCATIONS`, or `GET_BLOCK_LOCATIONS`, which is all that Hadoop knows up to 3.3.4.
+/// Serves `GETFILEBLOCKLOCATIONS` and `GET_BLOCK_LOCATIONS`. Hadoop up to 3.3.4 knows only the latter.
 pub async fn locations(
     namespace: &Namespace,
     path: &Path,

@@ -29,7 +29,7 @@ pub fn authority(head: &Parts) -> Result<&str> {
     host.ok_or_else(|| Class::IllegalArgument.with("The request has no Host header"))
 }
 
-/// Java's client sends names as raw UTF-8, but reads a header as Latin-1.
+/// Escapes a URL for a header. Java's client sends names as raw UTF-8, but reads a header as Latin-1.
 fn in_ascii(url: &str) -> String {
     percent_encoding::utf8_percent_encode(url, percent_encoding::CONTROLS).to_string()
 }
@@ -79,7 +79,7 @@ pub async fn open(
     }
     let reader = file.range(offset, length).await?;
     let (length, mut reader) = (reader.length(), memory.download(reader).await?);
-    // A later failure can only cut the response short of its Content-Length.
+    // The first piece is read before the response, because a later failure can only cut the body short of its Content-Length.
     let first = reader.next().await?.map(|piece| reader.attach(piece));
     let rest = stream::try_unfold(reader, |mut reader| async move {
         Ok::<_, ClientError>(reader.next().await?.map(|piece| (reader.attach(piece), reader)))
@@ -124,7 +124,7 @@ async fn append(namespace: &Namespace, server: &Server, path: &Path, body: Body)
     let write = async {
         copy(body, &mut writer).await?;
         writer.writer().finish_blocks().await?;
-        // No quota rejects the close of a leased file.
+        // The close of a leased file is never rejected by a quota, so an hsync checks the quota first.
         if has_quota { Ok(writer.hsync().await?) } else { Ok(()) }
     };
     let renew = async {
@@ -137,7 +137,7 @@ async fn append(namespace: &Namespace, server: &Server, path: &Path, body: Body)
     if written.is_ok() {
         return Ok(writer.close().await.map(drop)?);
     }
-    // A lease recovery could close the file of the client that writes at this path now.
+    // The append is aborted through its writer. A lease recovery could close the file of another client that has opened this path meanwhile.
     if let Err(error) = writer.abort_append().await {
         tracing::warn!(path = path.text, %error, "failed to close a file after a failed append");
     }
@@ -176,7 +176,7 @@ pub async fn write(
     writer.close().await?;
     let location =
         format!("webhdfs://{}{}", authority(head)?, head.uri.path().trim_start_matches(PREFIX));
-    // The header is WebHDFS's, and the body HttpFS's.
+    // WebHDFS clients expect the location in the header, and HttpFS clients in the body.
     let body = json!({ "Location": data_url(head)?.split('?').next() });
     Ok(([(header::LOCATION, in_ascii(&location))], json_response(StatusCode::CREATED, &body))
         .into_response())

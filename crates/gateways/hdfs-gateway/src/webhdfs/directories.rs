@@ -1,4 +1,4 @@
-//! The WebHDFS operations that list special directories: snapshots, those that can have them, and trash roots.
+//! The WebHDFS operations that list special directories: snapshots, snapshottable directories and trash roots.
 
 use serde_json::{Value, json};
 

@@ -15,10 +15,10 @@ use crate::checksum;
 use crate::exception::{Class, Exception, Result};
 use crate::namespace::{Listing, Namespace, Path, split};
 
-/// Operations of the specification that Ozone has nothing for, by the words in their names.
+/// Words in the names of the specified operations that Ozone has no equivalent for.
 const UNSUPPORTED: [&str; 5] = ["SYMLINK", "POLIC", "QUOTA", "SNAPSHOT", "ECCODECS"];
 
-/// Hadoop's client falls back to older operations after an `IllegalArgumentException`.
+/// Returns the error for an operation that is not served. Hadoop's client falls back to older operations after an `IllegalArgumentException`.
 fn unknown(method: &str, operation: &str) -> Exception {
     match UNSUPPORTED.iter().any(|word| operation.contains(word)) {
         true => Class::Unsupported
@@ -54,7 +54,7 @@ pub(super) fn status_json(namespace: &Namespace, entry: &Entry) -> Value {
     status
 }
 
-/// `LISTSTATUS` has no pages, so it is streamed.
+/// Serves `LISTSTATUS`. It has no pagination, so the response is streamed.
 pub async fn list(namespace: Namespace, call: WebHdfsRequest) -> Result<Response> {
     let filter = call.text("filter").map(glob::Pattern::new).transpose();
     let filter =
@@ -112,7 +112,7 @@ async fn usage(namespace: &Namespace, path: &Path, call: &WebHdfsRequest) -> Res
     Ok(json!({ "ContentSummary": body }))
 }
 
-/// A `GET`. `None` is a response without a body.
+/// Serves a `GET`. `None` means a response without a body.
 pub async fn read(
     namespace: &Namespace,
     call: &WebHdfsRequest,
@@ -139,7 +139,7 @@ pub async fn read(
         "GETTRASHROOTS" => {
             directories::trash_roots(namespace, call.flag("allusers")?.unwrap_or(false)).await?
         }
-        // The gateway encodes, so no file has a policy for its client.
+        // The gateway does the erasure coding, so clients never see a policy.
         "GETECPOLICY" => namespace.status(path).await.map(|_| Value::Null)?,
         "GETFILECHECKSUM" => {
             let (algorithm, bytes) =
@@ -196,7 +196,7 @@ pub async fn read(
     }))
 }
 
-/// A `PUT`, `POST` or `DELETE`.
+/// Serves a `PUT`, `POST` or `DELETE`.
 pub async fn change(
     namespace: &Namespace,
     method: &str,
