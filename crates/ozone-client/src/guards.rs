@@ -13,7 +13,7 @@ const ACCESS_CONTROL: &str = "ozonide.s3.access.control";
 /// The value of `ozonide.s3.access.control`; `None` if it is unset or empty.
 ///
 /// # Errors
-/// It is malformed.
+/// The value is malformed.
 pub fn setting(conf: &Configuration) -> Result<Option<bool>, ConfigError> {
     let is_set = conf.is_set(ACCESS_CONTROL)
         && conf.get(ACCESS_CONTROL)?.is_some_and(|text| !text.trim().is_empty());

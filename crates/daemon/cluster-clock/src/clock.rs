@@ -64,7 +64,7 @@ impl Default for ClusterClock {
 }
 
 impl ClusterClock {
-    /// Reads the time. A jump of this machine's clock does not show before the other machines were asked.
+    /// Reads the time. A jump of this machine's clock does not affect the result until the other machines have been asked.
     pub fn now(&self) -> Now {
         let (estimate, local) = (self.estimate(), Local::read());
         if estimate.is_outdated(local) {
@@ -73,13 +73,13 @@ impl ClusterClock {
         estimate.now(local)
     }
 
-    /// Waits for a vote, for 2 s at most, if this machine's clock has just jumped. The jump is right if a virtual machine was paused, and
-    /// a write that is dated without it would expire early.
+    /// Waits for a vote, for 2 s at most, if this machine's clock has just jumped. The jump is correct if a virtual machine was paused, and
+    /// a write that is dated without the jump would then expire early.
     pub async fn catch_up(&self) {
         let voted = self.0.voted.notified();
         if self.estimate().is_outdated(Local::read()) {
             self.0.vote_wanted.notify_one();
-            // Boxed, because this future is part of every write.
+            // The future is boxed to keep that of `catch_up` small, since it is part of every write.
             let _ = Box::pin(timeout(2 * poll::TIMEOUT, voted)).await;
         }
     }
@@ -195,7 +195,8 @@ impl ClusterClock {
         poll::relaying_routes(move || clock.clone().current_samples())
     }
 
-    /// Samples from before a jump are worthless: the uptime that continues them lacks the pause of a virtual machine.
+    /// The samples to relay; none after a jump of the clock. Samples from before a jump are worthless, because they are continued by the
+    /// uptime, which lacks the pause of a virtual machine.
     async fn current_samples(self) -> Vec<Sample> {
         let _ = timeout(poll::TIMEOUT / 2, self.catch_up()).await;
         if self.estimate().is_outdated(Local::read()) {

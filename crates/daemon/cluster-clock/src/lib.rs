@@ -51,8 +51,8 @@ impl Now {
         self.likely_ms
     }
 
-    /// The best guess, plus a jump forward that may be a pause. Use it for a history that is searched by time: a search detects a date
-    /// that was too late, but one that lacks a pause would silently yield a later state.
+    /// The best guess, plus a jump forward that may be a pause. Use it to date a history that is searched by time: a search detects a date
+    /// that was too late, whereas a date that lacks a pause would silently yield a later state.
     pub fn recorded_ms(self) -> u64 {
         let may_be_pause = self.latest_ms.saturating_sub(self.likely_ms) <= vote::DOWNTIME_MS_MAX;
         if may_be_pause { self.latest_ms } else { self.likely_ms }

@@ -51,12 +51,12 @@ pub fn uptime_ms() -> u64 {
     time.tv_sec.cast_unsigned() * 1000 + time.tv_nsec.cast_unsigned() / 1_000_000
 }
 
-/// Identifies the running kernel. The containers on a host have names and addresses of their own, but share this id and the clock.
-/// It is empty without `/proc`, so all such machines count as one.
+/// An id of the running kernel. The containers on a host have names and addresses of their own, but share this id and the clock. The id is
+/// empty without `/proc`, so all such machines count as one.
 pub fn id() -> &'static str {
     static ID: LazyLock<String> = LazyLock::new(|| {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        // The id is public, and other programs derive secrets from the whole boot id.
+        // Use only a part of the boot id: this id is public, and other programs derive secrets from the whole.
         boot.chars().filter(char::is_ascii_hexdigit).take(12).collect()
     });
     &ID

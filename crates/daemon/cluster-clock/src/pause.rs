@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// How soon [`sleep`] notices a pause.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A shorter delay may be due to load.
+/// The shortest delay that counts as a pause. A shorter one may be due to load.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
 /// The time that a process has missed. A part that is below 5 s counts as zero.
@@ -27,7 +27,7 @@ impl Pause {
     }
 }
 
-/// Finds the pauses between the turns of a loop. The caller always passes the same bound of [`crate::Now`]: the one that it judges by.
+/// Finds the pauses between the turns of a loop. The caller must always pass the same bound of [`crate::Now`]: the one by which it judges timeouts.
 #[derive(Debug)]
 pub struct PauseDetector {
     checked: Instant,

@@ -18,19 +18,19 @@ use crate::machine::{self, Offset};
 use crate::vote::Sample;
 
 const PATH: &str = "/health/clock";
-/// The timeout also bounds the error of a sample.
+/// The timeout of a request, which also bounds the error of a sample.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
-/// Linux counts nanoseconds in 64 bits, so a later time comes from no clock.
+/// The latest time that a clock can show, since Linux counts nanoseconds in 64 bits.
 const TIME_MS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
 /// A daemon whose clock is read, by its HTTP address as `host:port`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Peer {
-    /// Only its own clock counts.
+    /// Only the daemon's own clock counts.
     Direct(String),
-    /// The clocks that it has read count too. An OM learns those of the datanodes from SCM in this way.
+    /// The clocks that the daemon has read count too. An OM learns the clocks of the datanodes from SCM in this way.
     Relay(String),
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn relaying_routes<Samples: Future<Output = Vec<Sample>> + Send + 'st
 
 struct Response {
     address: IpAddr,
-    /// `None` for a daemon on another machine that lacks the route.
+    /// The id of the peer's machine; `None` for a daemon on another machine that lacks the route.
     machine: Option<String>,
     clock: Offset,
     uptime: Option<Offset>,
@@ -105,7 +105,8 @@ pub(crate) async fn samples(client: &PageClient, peers: &[Peer]) -> Vec<Sample> 
     samples
 }
 
-/// Whether a sample names its machine by id. Another daemon could not tell whether an address is its own machine, and count that twice.
+/// Whether a sample may be relayed, which requires that it names its machine by id. Given only an address, another daemon could not
+/// recognize its own machine, and would count it twice.
 pub(crate) fn may_relay(sample: &Sample) -> bool {
     sample.machine.parse::<IpAddr>().is_err()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::machine::Offset;
 use crate::vote::Sample;
 
-/// The machines that are remembered. Each boot has a new id.
+/// The number of machines above which the absent ones are forgotten. Each boot gives a machine a new id.
 const MACHINES_MAX: usize = 1024;
 
 /// The last known uptime of each machine.

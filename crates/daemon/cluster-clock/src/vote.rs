@@ -14,7 +14,7 @@ use crate::machine::{Local, Offset};
 const CORRECTION_MS_MAX: u64 = 3_600_000;
 /// The longest time for which a machine is assumed to have been switched off or paused.
 pub const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
-/// How long such a jump must last if no other machine confirms it. NTP can undo it meanwhile.
+/// How long a plausible jump must last before it is accepted, if no other machine confirms it. NTP can undo it meanwhile.
 const PROBATION_MS: u64 = 600_000;
 
 /// The clock of one daemon.
@@ -26,17 +26,17 @@ pub struct Sample {
     pub uptime: Option<Offset>,
 }
 
-/// What supports the reference time.
+/// The evidence for the reference time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Basis {
-    /// Only this machine's clock has shown it.
+    /// Only this machine's clock has shown the reference time.
     Local,
-    /// It continues from before a reboot, so it lacks the time that the machine was off.
+    /// The reference time continues from before a reboot, so it lacks the time that the machine was off.
     Rebooted,
-    /// A majority has confirmed it since the boot.
+    /// A majority has confirmed the reference time since the boot.
     Majority,
-    /// A majority had confirmed it, but it may lack the time that the machine was paused since. It breaks no tie.
+    /// A majority had confirmed the reference time, but the machine has been paused since. The time may lack that pause, and breaks no tie.
     Paused,
 }
 
@@ -94,7 +94,7 @@ impl Estimate {
         estimate
     }
 
-    /// A jump of this machine's clock has no effect on the result until the next vote.
+    /// Reads the time. A jump of this machine's clock has no effect on the result until the next vote.
     pub fn now(&self, local: Local) -> Now {
         let read = |bound: Offset| {
             if bound.agrees(local.wall) { local.wall } else { bound }.at(local.uptime_ms)
@@ -173,7 +173,7 @@ impl Estimate {
         machines.values().map(|clocks| self.most_common(clocks).0).collect()
     }
 
-    /// The clock that most agree with, and their number. Of several, it is the one closest to the reference.
+    /// The clock that most of `clocks` agree with, and their number. In a tie, the clock closest to the reference wins.
     fn most_common(&self, clocks: &[Offset]) -> (Offset, usize) {
         let counted = clocks.iter().map(|clock| (*clock, count_agreeing(clocks, *clock)));
         let rank = |(clock, count): &(Offset, usize)| {
@@ -182,7 +182,8 @@ impl Estimate {
         counted.max_by_key(rank).unwrap_or((self.reference, 0))
     }
 
-    /// Responses are not authenticated, so they cannot replace an established time without support from this machine.
+    /// Whether the majority's time may become the reference. Responses are not authenticated, so they cannot replace an established time
+    /// without support from this machine.
     fn may_follow(&self, majority: Offset) -> bool {
         self.basis == Basis::Local
             || majority.agrees(self.reference)

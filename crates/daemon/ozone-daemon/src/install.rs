@@ -15,7 +15,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Runs one installation, which returns the log position of the checkpoint and the bytes that it has received.
 ///
 /// # Errors
-/// That of `installation`, after a pause.
+/// The error of `installation`, after a pause.
 pub async fn attempt<T: Display>(
     leader: &str,
     installation: impl Future<Output = anyhow::Result<(T, u64)>>,
@@ -33,8 +33,8 @@ pub async fn attempt<T: Display>(
     }
 }
 
-/// Replaces the database `old` at `own`, which no new reader can get, by the one at `new`. `publish` gets the one to use from now on.
-/// If neither can be opened, `stop` must end the daemon; its next start recovers one of them.
+/// Replaces the database `old` at the path `own` by the one at `new`. The caller has ensured that no new reader gets `old`. `publish`
+/// receives the database to use from now on. If neither can be opened, `stop` must end the daemon; its next start recovers one of them.
 ///
 /// # Errors
 /// The new database is not in use.

@@ -17,7 +17,8 @@ fn limit_below(root: &Path) -> Option<u64> {
     limits.chain([total]).min()
 }
 
-/// `line` is `ID:CONTROLLERS:PATH`. A container may see its own group as the root of the mount, which is among the ancestors.
+/// The lowest memory limit of a control group and its ancestors. `line` is `ID:CONTROLLERS:PATH`. A container may see its own group as the
+/// root of the mount, which is among the ancestors.
 fn group_limit(mount: &Path, line: &str) -> Option<u64> {
     let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
     let (mount, files) = match controllers {

@@ -12,13 +12,13 @@ static RUNNING: OnceLock<Release> = OnceLock::new();
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Release {
-    /// Such as `0.1.0`.
+    /// The version, such as `0.1.0`.
     pub version: String,
-    /// The abbreviated hash, or `unknown`.
+    /// The abbreviated hash of the commit, or `unknown`.
     pub commit: String,
-    /// The data format that it writes.
+    /// The data format that the build writes.
     pub data_format: u32,
-    /// The highest feature level that its Ozone Manager applies.
+    /// The highest feature level that the build's Ozone Manager applies.
     pub feature_level: u32,
 }
 

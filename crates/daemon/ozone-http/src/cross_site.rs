@@ -22,7 +22,7 @@ use crate::OverTls;
 
 /// The setting that lists further trusted host names.
 pub const ALLOWED_HOSTS: &str = "ozonide.http.allowed.hosts";
-/// Top-level domains in which nobody can register a name. Container engines name their host in the second.
+/// Top-level domains in which nobody can register a name. Container engines name their host under `.internal`.
 const RESERVED_DOMAINS: [&str; 2] = [".localhost", ".internal"];
 const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "via"];
 
@@ -116,7 +116,7 @@ impl TrustedHosts {
     /// The message for the client.
     pub fn check_rebinding(&self, request: &Parts) -> Result<(), String> {
         let headers = &request.headers;
-        // A page can set most of these headers too.
+        // A page can set most of these headers too, so they count only if the peer is not a browser.
         let is_proxied = PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
             && !may_be_browser(headers);
         if is_proxied || request.extensions.get::<OverTls>().is_some() {
@@ -132,7 +132,7 @@ impl TrustedHosts {
         let origin = text(headers, "origin").filter(|_| request.method == Method::POST)?;
         let authority = origin.split_once("://").map(|(_, authority)| authority);
         let is_same = match headers.get("sec-fetch-site") {
-            // This also holds behind a proxy that rewrites `Host`.
+            // Unlike the comparison below, this header also works behind a proxy that rewrites `Host`.
             Some(site) => site == "same-origin",
             None => authority
                 .zip(text(headers, "host"))

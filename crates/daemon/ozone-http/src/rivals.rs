@@ -1,7 +1,7 @@
 //! Suspends a leader if another member of its service leads a Raft group of its own, as after a restore or a rebuild.
 //!
-//! A repaired member checks for a leader when it starts. That misses one that starts at the same moment, is unreachable then, or
-//! returns later.
+//! A repaired member checks for a leader when it starts. That check misses a leader that starts at the
+//! same moment, is unreachable then, or returns later.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const PATH: &str = "/leadership";
 const INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 1_024;
-/// A repair skips twice as many terms. Two leaders of one group are never so far apart.
+/// The difference of terms that shows a repair. A repair skips twice as many terms, and two leaders of one group are never this far apart.
 const TERMS_OF_REPAIR: u64 = 500;
 
 /// A member that leads its Raft group, also if it is suspended.
@@ -29,7 +29,7 @@ pub struct Leader {
     /// The id that the groups of one service have in common.
     group: String,
     term: u64,
-    /// The size of its group.
+    /// The number of members in the leader's group.
     members: usize,
 }
 
@@ -44,8 +44,8 @@ impl Leader {
         self.members == 1
     }
 
-    /// Why this leader must not serve beside `other`. Former members give way to a repaired one; of two repaired ones, the
-    /// operator chooses.
+    /// Why this leader must not serve beside `other`. Former members give way to a repaired member. Two repaired members both stop serving,
+    /// so that the operator chooses.
     fn conflict(&self, other: &Self) -> Option<&'static str> {
         let follows = |later: &Self, earlier: &Self| {
             later.term.saturating_sub(earlier.term) >= TERMS_OF_REPAIR
@@ -69,7 +69,7 @@ pub fn page(own: impl Fn() -> Option<Leader> + Clone + Send + Sync + 'static) ->
     Router::new().route(PATH, get(page))
 }
 
-/// Returns once it has suspended this member. Only a leader sends requests.
+/// Watches for a rival while this member leads, and returns once it has suspended this member.
 pub async fn watch(
     client: &PageClient,
     others: &[Other],
@@ -83,7 +83,7 @@ pub async fn watch(
                 Some(format!("{cause} {} leads another Raft group", other.name))
             });
             let found = join_all(asking).await.into_iter().flatten().next();
-            // The other may have joined this group meanwhile, and taken over.
+            // Check that this member still leads: the other may have joined this group meanwhile, and taken over.
             if let Some(cause) = found.filter(|_| own().as_ref() == Some(before)) {
                 return suspension.suspend_for_rival(&cause);
             }

@@ -8,7 +8,7 @@ use crate::Interval;
 
 /// The longest wait for a round that is hastened. After an outage, clients have this long to return to what they left open.
 const HASTENED_MAX: Duration = Duration::from_mins(10);
-/// Operators suspend a service with an interval above this, so such an interval is never cut short.
+/// Operators suspend a service by giving it an interval above this, so such an interval is never cut short.
 const SUSPENDING_INTERVAL: Duration = Duration::from_hours(24);
 /// The bounds of the interval at which a service with a due round checks whether it may work.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);

@@ -26,7 +26,7 @@ impl AuthorizerClass {
     /// Reads the setting.
     ///
     /// # Errors
-    /// It names another class.
+    /// The setting names an unknown class.
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
         let class =
             conf.string(CLASS, "org.apache.hadoop.ozone.security.acl.OzoneAccessAuthorizer")?;
@@ -47,7 +47,7 @@ impl AuthorizerClass {
 pub(crate) struct Authorization {
     pub is_enforced: bool,
     pub authorizer: Authorizer,
-    /// Not started yet.
+    /// Ranger's plugin, which is not started yet.
     pub ranger: Option<Arc<Plugin>>,
 }
 
@@ -78,7 +78,7 @@ impl Authorization {
     }
 }
 
-/// As in Java Ozone, authorization takes a secure cluster: elsewhere a client can claim any name.
+/// Whether ACLs and policies are enforced. As in Java Ozone, that requires a secure cluster: elsewhere a client can claim any name.
 fn is_enforced(conf: &Configuration) -> anyhow::Result<bool> {
     if !conf.boolean("ozone.acl.enabled", false)?
         || !conf.boolean("ozone.authorization.enabled", true)?

@@ -24,14 +24,14 @@ const FULL_FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 struct Account {
-    /// The Raft term and the directory's generation of the last flush. What was written under others is not counted here.
+    /// The Raft term and the directory's generation at the last flush. The account does not count what was written in another term or generation.
     flushed_in: Option<(u64, u64)>,
     /// When that flush began.
     flushed_at: Option<Instant>,
-    /// The last write that waited for a flush was rejected.
+    /// Whether the last write that waited for a flush was rejected.
     is_full: bool,
     in_progress: Amount,
-    /// Applied, and perhaps not flushed.
+    /// The growth that is applied, but perhaps not flushed.
     applied: Amount,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct DirectoryQuotas {
     flushing: tokio::sync::Mutex<()>,
 }
 
-/// The share of one quota that a write has. It is dropped when the write has been applied or has failed.
+/// A write's share of one quota. It is dropped when the write has been applied or has failed.
 pub(crate) struct Admission {
     quotas: Arc<DirectoryQuotas>,
     directory: u64,
@@ -67,7 +67,7 @@ impl DirectoryQuotas {
     ) -> Result<Vec<Admission>, Failure> {
         let mut admissions = Vec::new();
         for demand in demands {
-            // Boxed, since most writes have no demand.
+            // The future is boxed to keep that of the caller small, since most writes have no demand.
             admissions.push(Box::pin(self.admit_one(demand, term, tables)).await?);
         }
         Ok(admissions)
@@ -95,7 +95,7 @@ impl DirectoryQuotas {
         .await
     }
 
-    /// `check` is [`Demand::check`].
+    /// Admits one demand, by the estimate if possible and otherwise after `flush`. `check` is [`Demand::check`].
     async fn admit_by(
         self: &Arc<Self>,
         directory: u64,
@@ -133,7 +133,7 @@ impl DirectoryQuotas {
         taken
     }
 
-    /// Takes what a flush stores out of the estimate. The caller holds `flushing`.
+    /// Flushes, and removes the flushed growth from the estimate. The caller holds `flushing`.
     async fn flush_for(
         &self,
         directory: u64,

@@ -18,7 +18,7 @@ const HEARTBEAT_BYTES_MAX: usize = 600;
 /// How long a gateway that is not running stays listed while another one of its kind runs. Orchestrators replace gateways under new names.
 const REPLACED_AFTER: Duration = Duration::from_hours(1);
 
-/// By [`Gateway::id`], with the time of the last heartbeat.
+/// The gateways by [`Gateway::id`], each with the time of its last heartbeat.
 type Known = BTreeMap<(i32, String, String), (Gateway, Instant)>;
 
 #[derive(Default)]
@@ -101,7 +101,8 @@ impl Service {
         Ok([response.encode_to_vec(), sender.encode_to_vec()].concat().into())
     }
 
-    /// In a secure cluster, a user must not raise or silence alarms. A gateway has a service principal, or is an S3 administrator.
+    /// Whether the caller may send a heartbeat, or have gateways forgotten. In a secure cluster, an ordinary user must not raise or silence
+    /// alarms. A gateway is recognized by a service principal, or as an S3 administrator.
     async fn may_change_gateways(&self, context: &CallContext, method: &str) -> bool {
         if self.access.secured.is_none() {
             return true;

@@ -15,10 +15,10 @@ use crate::parts::Service;
 use crate::raft_handle::ReadLease;
 use crate::submit::encode;
 
-/// A longer request may name many paths.
+/// The size limit of a quick request. A longer request may name many paths.
 const QUICK_BYTES_MAX: usize = 2048;
 
-/// Skips the rest of the `OMRequest`, which is large when decoded and has no type yet.
+/// Decodes only the extension of an `OMRequest`. The rest is skipped, since it is large when decoded and has no type yet.
 fn envelope(request: &[u8]) -> Option<Extended> {
     let mut field = &request[partial::find_field(request, fields::om_request::AGREED)?];
     decode_key(&mut field).and_then(|_| decode_varint(&mut field)).ok()?;

@@ -18,7 +18,8 @@ use crate::submit::encode;
 pub(crate) type Pipelines = Vec<(i64, Arc<Known>)>;
 
 impl Service {
-    /// `pipelines` are those that this attempt of the call has allocated. SCM knows those of an earlier one.
+    /// Adds the pipelines to a response. `pipelines` are those that this attempt of the call has allocated; the pipelines of an earlier
+    /// attempt are fetched from SCM.
     pub(crate) async fn locate_new_blocks(
         &self,
         blocks: NewBlocks,
@@ -44,8 +45,8 @@ impl Service {
 
 /// The response to a create with only the blocks that have a pipeline; `None` for another response.
 ///
-/// The writer allocates what it lacks, and its commit frees the rest. A second open key would leave the first to expire, and that
-/// cannot be aborted, since another attempt of the call may have reached the client.
+/// The writer allocates the blocks that it lacks, and its commit frees the omitted ones. Opening a second key instead would leave the first
+/// to expire: the first cannot be aborted, since another attempt of the call may have reached the client.
 fn with_writable_blocks(located: &Bytes) -> Option<Bytes> {
     let mut response = OmResponse::decoded(located.clone()).ok()?;
     let key = match &mut response.create_key_response {
@@ -68,7 +69,7 @@ pub(crate) fn add_pipelines(blocks: &mut [KeyLocation], pipelines: &Pipelines) {
     }
 }
 
-/// A block without a pipeline would be dropped from the response, or make its writer retry without end.
+/// Checks that each new block has a pipeline. A block without one would be dropped from the response, or make its writer retry without end.
 pub(crate) fn check_located(blocks: &[KeyLocation], pipelines: &Pipelines) {
     let is_located = |block: &KeyLocation| {
         pipelines.iter().any(|it| it.0 == block.block_id.container_block_id.container_id)

@@ -1,4 +1,5 @@
-//! A follower reads the rows of log entries while they wait for their commit. The leader does that when it prepares them.
+//! Lets a follower prefetch the rows of log entries while the entries wait for their commit. The
+//! leader reads those rows when it prepares the entries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,18 +14,18 @@ use tokio::sync::Semaphore;
 use crate::current::CurrentTables;
 use crate::takeover;
 
-/// Reads that wait for the disk at the same time. Entries that find no thread are not prefetched.
+/// The maximum number of threads that prefetch at the same time. Entries that find no free thread are not prefetched.
 const THREADS_MAX: usize = 16;
 const ENTRIES_PER_THREAD_MIN: usize = 8;
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Prefetcher {
     tables: CurrentTables,
-    /// For entries without settings.
+    /// The settings for entries that carry none.
     agreed: Agreed,
     cache_bytes: u64,
     threads: Arc<Semaphore>,
-    /// Decoding each entry twice pays only if the block cache cannot hold the database.
+    /// Whether the database is larger than the block cache. Only then does it pay to decode each entry twice.
     exceeds_cache: AtomicBool,
     next_size_check: Mutex<Instant>,
 }
@@ -71,7 +72,7 @@ impl Prefetcher {
     fn check_size(&self) {
         let gauges = self.tables.get().store().gauges();
         let stored = gauges.iter().find(|(name, _)| name == "live_sst_files_size");
-        // The files are compressed, and the cache is not.
+        // The files are compressed and the cache is not, so the cache holds only a fraction of its size in files.
         self.exceeds_cache.store(stored.is_some_and(|it| it.1 > self.cache_bytes / 4), Relaxed);
     }
 

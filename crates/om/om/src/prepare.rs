@@ -40,7 +40,7 @@ pub(crate) struct Preparer {
     pub key_provider: Option<Arc<KeyProvider>>,
 }
 
-/// Who wants a write.
+/// The sender of a write.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
     Client(&'a CallContext),
@@ -52,7 +52,7 @@ pub(crate) enum Origin<'a> {
 #[derive(Default)]
 pub(crate) struct Prepared {
     _admissions: Vec<Admission>,
-    /// Of the allocated blocks, for the response.
+    /// The pipelines of the allocated blocks, for the response.
     pub pipelines: Pipelines,
 }
 
@@ -118,7 +118,7 @@ impl Preparer {
             let mut blocks;
             (blocks, prepared.pipelines) = self.blocks.allocate(request, &wanted).await?;
             check_located(&blocks, &prepared.pipelines);
-            // An older member would send the logged response to a retry as it is.
+            // Below this level the pipelines are logged too, because an older member would send the logged response to a retry as it is.
             if self.tables.agreed().level < FeatureLevel::INTEGRITY {
                 add_pipelines(&mut blocks, &prepared.pipelines);
             }

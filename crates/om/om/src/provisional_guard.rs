@@ -1,7 +1,7 @@
 //! Keeps access control on while the cluster cannot store it, which is until an upgrade is finalized.
 //!
-//! Each member notes in a file of its own that a gateway has enabled it. Earlier releases ignore the file, so a rollback still works.
-//! The file counts only while the stored guards say nothing about access control.
+//! Each member records in a file of its own that a gateway has enabled access control. Earlier releases ignore the file, so a rollback still
+//! works. The file counts only while the stored guards say nothing about access control.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,7 @@ impl ProvisionalGuard {
         Ok(Self { path, is_noted: is_noted.into(), writing: tokio::sync::Mutex::default() })
     }
 
-    /// Learns from a heartbeat. After a failure, the next heartbeat tries again.
+    /// Writes the file if a gateway's heartbeat shows that it has access control on. After a failure, the next heartbeat tries again.
     pub async fn note(&self, gateway: &Gateway, level: FeatureLevel) {
         let enables = level < FeatureLevel::ACCOUNT
             && gateway.kind() == Kind::S3

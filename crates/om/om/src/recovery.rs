@@ -32,10 +32,10 @@ use crate::storage::{Storage, group_id};
 use crate::upgrade::LevelHold;
 use crate::{database, ha, identity, init, takeover};
 
-/// The Ozone Manager of this machine.
+/// Describes the Ozone Manager of this machine and its files.
 ///
 /// # Errors
-/// The configuration is malformed, or names none.
+/// The configuration is malformed, or names no Ozone Manager on this machine.
 pub fn member(conf: &Configuration) -> anyhow::Result<Member> {
     member_of(&Settings::read(conf)?)
 }
@@ -58,15 +58,15 @@ fn member_of(settings: &Settings) -> anyhow::Result<Member> {
     })
 }
 
-/// The configuration with the credentials of this Ozone Manager.
+/// Returns the configuration with the credentials of this Ozone Manager.
 ///
 /// # Errors
-/// It is malformed.
+/// The configuration is malformed.
 pub fn logged_in(conf: &Configuration) -> anyhow::Result<Configuration> {
     Ok(SecuritySettings::logged_in(conf, Service::OzoneManager, &Settings::read(conf)?.rpc.host)?)
 }
 
-/// What this Ozone Manager has stored, if anything. With `verifies`, it reads all of the database.
+/// Returns a summary of what this Ozone Manager has stored, if anything. With `verifies`, it reads the whole database.
 ///
 /// # Errors
 /// Its files cannot be used.
@@ -210,9 +210,9 @@ struct Source<'a> {
     /// The feature level of an upgrade that was not finalized.
     held_level: Option<u32>,
     revoked: Option<&'a Revoked>,
-    /// Returns its last log index.
+    /// Returns the state's last log index.
     index: &'a dyn Fn() -> anyhow::Result<u64>,
-    /// Puts its directory of this name, if it has one, at the path.
+    /// Puts the state's directory of this name, if it has one, at the given path.
     place: &'a dyn Fn(&str, &Path) -> anyhow::Result<()>,
 }
 
@@ -240,7 +240,7 @@ fn install(
         "the {name} was written by a newer release. Nothing was changed"
     );
     source.description.iter().for_each(|line| repair.note(line));
-    // A corrupt database is a reason to restore.
+    // An error is ignored, since a corrupt database is a reason to restore.
     if let Ok(Some(replaced)) = database::applied(directory) {
         repair.note(&format!(
             "The database here is at log entry {}, the {name} at {}",

@@ -168,14 +168,14 @@ impl Service {
         let WriteKind::Allocation(blocks) = kind else { return reply };
         match self.locate_new_blocks(blocks, &reply?, prepared.pipelines).await? {
             Located::Response(reply) => Ok(reply),
-            // Another attempt of this call was logged first. The next finds it in the retry cache.
+            // Another attempt of this call was logged first. The client's next attempt finds that one in the retry cache.
             Located::Unwritable(_) => {
                 Err(RpcError::new(NOT_READY, "The blocks of an earlier attempt are closed"))
             }
         }
     }
 
-    /// Also returns the task that follows a truncate.
+    /// Prepares a write. For a truncate, also returns the task that trims its last block afterwards.
     async fn prepare(
         &self,
         context: &CallContext,
@@ -210,8 +210,9 @@ impl Service {
         }
     }
 
-    /// A recovery needs only the permission to write. Datanodes of Java Ozone and older ones tell the length of a block whose pipeline
-    /// is closed only for a read token, so a user who may read gets one. A gateway does not pass tokens on, so it always does.
+    /// Whether a lease recovery also gets read tokens, although it needs only the permission to write. Datanodes of Java Ozone and of older
+    /// releases report the length of a block whose pipeline is closed only for a read token. So a user who may read gets one, and a gateway
+    /// always does, since it does not pass tokens on.
     fn may_read_recovered(&self, context: &CallContext, reply: &OmResponse) -> bool {
         let file = reply.recover_lease_response.as_ref().and_then(|it| it.key_info.clone());
         let caller = Caller {
@@ -224,8 +225,8 @@ impl Service {
             })
     }
 
-    /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
-    /// fails, the client gets an error and may retry. Java's client finalizes the blocks itself in any case, so only ours gets them settled.
+    /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup fails, the client gets an error and may
+    /// retry. `settles` also finalizes the blocks; it is set only for Ozonide's client, since Java's finalizes them itself in any case.
     async fn with_pipelines(&self, context: &CallContext, bytes: Bytes, settles: bool) -> Bytes {
         let Ok(mut reply) = OmResponse::decoded(bytes.clone()) else { return bytes };
         let Some(recovery) = &mut reply.recover_lease_response else { return bytes };

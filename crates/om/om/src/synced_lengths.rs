@@ -27,7 +27,7 @@ use crate::locations::{Locations, set_members};
 use crate::security::Security;
 use crate::tables::Tables;
 
-/// Files whose datanodes are asked at the same time.
+/// The number of files whose datanodes are asked at the same time.
 pub(crate) const CONCURRENT_FILES: usize = 16;
 /// How long a request waits for the length of one file.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,7 +35,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a reader waits for SCM before the datanodes of a closed container are asked too.
 const SCM_WAIT: Duration = Duration::from_millis(500);
-/// How much longer a reader waits for an SCM that answers nothing. A failover takes less.
+/// How much longer a reader waits for an SCM that does not respond at all. A failover takes less.
 const SCM_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reader waits for further replicas once one is known to be complete.
 const REPLICAS_WAIT: Duration = Duration::from_millis(200);
@@ -79,7 +79,7 @@ impl SyncedLengths {
         let Some(block) = &mut file.growing else { return Ok(()) };
         let (container, location, _) = self.locate(block).await?;
         let needed = match container.state() {
-            // An operator has accepted that the remaining replicas may be behind.
+            // For a suppressed container, an operator has accepted that the remaining replicas may be behind.
             LifeCycleState::Closed if container.suppressed() => Replicas::Reachable,
             LifeCycleState::Closed => Replicas::Any,
             // An hsync is acknowledged by a majority, so a minority may lack it.
@@ -89,8 +89,8 @@ impl SyncedLengths {
         extend(block, &location, length)
     }
 
-    /// Locates a block whose length a client will take from any replica that responds. Fails if those that respond may be behind.
-    /// The block gets the latest BCSID, which such a replica rejects.
+    /// Locates a block whose length a client will take from any replica that responds. Fails if the responding replicas may be behind. The
+    /// block gets the latest BCSID, so that a replica that is behind rejects the client's request.
     pub async fn guard(&self, block: &mut KeyLocation) -> anyhow::Result<()> {
         let state = self.locations.fill_complete(block).await?.state();
         let replicas = block.pipeline.as_ref().map_or(0, |it| it.members.len());
@@ -141,8 +141,9 @@ impl SyncedLengths {
         Ok(block)
     }
 
-    /// Guards the cached location of a container that was closed at `bcsid`, without SCM. The datanodes report what SCM would know of
-    /// their replicas. They do not report their origins, without which the replicas of a quasi-closed container prove nothing.
+    /// Guards the cached location of a container that was closed at `bcsid`, without SCM: the datanodes themselves report
+    /// the state of their replicas. That does not work for a quasi-closed container, whose replicas prove nothing without
+    /// their origins, which datanodes do not report.
     async fn guard_closed(&self, cached: &KeyLocation, bcsid: u64) -> anyhow::Result<KeyLocation> {
         tokio::time::sleep(SCM_WAIT).await;
         let mut block = cached.clone();
@@ -207,8 +208,8 @@ impl SyncedLengths {
         extend(block, &location, length)
     }
 
-    /// Gives both located keys of a recovery their final blocks, if the pipeline is open and responds. Only its leader can fence the
-    /// writer, and the recovering client may be cut off from that datanode.
+    /// Finalizes the blocks of a recovery in both its visible and its open key, if the pipeline is open and responds. The OM does that
+    /// because only the pipeline's leader can fence the writer, and the recovering client may be cut off from that datanode.
     pub async fn settle(&self, recovery: &mut RecoverLeaseResponse) {
         let (Some(visible), Some(open)) = (&mut recovery.key_info, &mut recovery.open_key_info)
         else {

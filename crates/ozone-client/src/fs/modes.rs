@@ -16,7 +16,7 @@ use crate::{Bucket, ClientError, OzoneClient};
 pub struct TreePath {
     /// The volume, the bucket and the key name.
     pub location: Location,
-    /// That of a new file.
+    /// The replication config of a new file.
     pub replication: ReplicationConfig,
     /// Whether the bucket enforced permissions a few seconds ago.
     pub is_enforced: bool,
@@ -36,7 +36,7 @@ impl Bucket {
     }
 }
 
-/// `fs.permissions.umask-mode`, if it is set.
+/// The value of `fs.permissions.umask-mode`, if it is set.
 ///
 /// # Errors
 /// It is malformed.
@@ -136,7 +136,7 @@ impl OzoneFileSystem {
         Ok(enforced(&bucket, self.stored_status(&bucket, &key).await?.key_info.as_ref()))
     }
 
-    /// `None` for the root, a volume, and other layouts.
+    /// Resolves a path in a FILE_SYSTEM_OPTIMIZED bucket. Returns `None` for the root, a volume, and buckets of other layouts.
     pub async fn tree_path(
         &self,
         path: &str,

@@ -19,9 +19,9 @@ pub(super) const ATTEMPTS_MAX: u32 = 32;
 /// A file that was opened for writing.
 #[non_exhaustive]
 pub struct OpenedFile {
-    /// Its length is where the writer begins.
+    /// The file. Its length is the offset at which the writer begins.
     pub entry: Entry,
-    /// `None` if another gateway has served the same call first. [`OzoneClient::resume_inode`] gives one.
+    /// The writer; `None` if another gateway has served the same call first. [`OzoneClient::resume_inode`] then gives a writer.
     pub writer: Option<KeyWriter>,
     /// The smallest space quota above the file.
     pub space_quota: Option<u64>,
@@ -90,7 +90,7 @@ impl OzoneClient {
         self.submit_change(change, None, origin).await.map(drop)
     }
 
-    /// Recovers an expired lease that is in the way.
+    /// Submits a change. It retries after a conflict, and after recovering an expired lease that is in the way.
     async fn submit_change(
         &self,
         change: &Change,
@@ -104,7 +104,7 @@ impl OzoneClient {
             let response = self.om.for_call(origin).submit(request).await;
             let status = response.as_ref().err().and_then(ClientError::status);
             match status.filter(|_| attempts.next().is_some()) {
-                // The conflict is in the retry cache too, so every gateway arrives at the same next origin.
+                // The retry needs a new origin, since the conflict is in the retry cache too. Every gateway arrives at the same next origin.
                 Some(Status::AtomicWriteConflict) => {
                     origin = origin.map(|it| CallOrigin(it.0.wrapping_add(1)))
                 }

@@ -1,7 +1,7 @@
 //! Ends a read that waits at the former addresses of a block's datanodes.
 //!
-//! Open files and block volumes keep locations for long. Nothing responds at an address that was given up, so the read would fail only
-//! by a timeout. A datanode that merely hangs is worth waiting for, and only the Ozone Manager can tell the two apart.
+//! Open files and block volumes keep locations for a long time. Nothing responds at an address that was given up, so the read would fail
+//! only by a timeout. A datanode that merely hangs is worth waiting for, and only a lookup at the Ozone Manager tells the two cases apart.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use tokio::time::{sleep, timeout};
 use super::{Key, KeySummary};
 use crate::OzoneClient;
 
-/// By then, another replica has served a read that has met one silent datanode. Each further lookup waits twice as long.
+/// The delay before the first lookup. Within it, another replica serves a read that has met only one
+/// silent datanode. Each further lookup waits twice as long.
 const LOOKUP_DELAY: Duration = Duration::from_millis(450);
 
 pub(super) fn replicas(location: &BlockLocation) -> &[Node] {
@@ -24,7 +25,7 @@ pub(super) fn has_new_address(known: &[Node], found: &[Node]) -> bool {
     found.iter().any(|node| known.iter().all(|it| (&it.uuid, &it.ip) != (&node.uuid, &node.ip)))
 }
 
-/// Awaits a read of a key's block. The error is the key with a newer location of that block.
+/// Awaits a read of a key's block. If the block's datanodes have moved, returns the key with the new location as the error.
 pub(super) async fn unless_moved<F: Future>(
     client: &OzoneClient,
     key: &Key,

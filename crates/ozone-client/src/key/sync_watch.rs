@@ -13,14 +13,14 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Extent;
 use crate::OzoneClient;
 
-/// The time between two lookups, and the limit for each.
+/// The interval between two lookups, and the timeout of each.
 const INTERVAL: Duration = HEARTBEAT_INTERVAL;
 
 /// Looks up an hsynced key until it is dropped, or the OM does not confirm the key.
 pub(super) struct SyncWatch(AbortOnDropHandle<()>);
 
 impl SyncWatch {
-    /// For a key that the writer `session` has just reported with `length` bytes.
+    /// Starts to watch a key that the writer `session` has just reported with `length` bytes.
     pub fn start(client: &OzoneClient, args: &KeyArgs, session: u64, length: u64) -> Self {
         let client = client.for_extent(Extent::Nothing);
         let [volume, bucket, name] =

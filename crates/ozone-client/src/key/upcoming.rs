@@ -19,12 +19,13 @@ pub(super) struct Upcoming(VecDeque<Opening>);
 
 pub(super) enum Opening {
     Running(AbortOnDropHandle<Result<Reader, BlockError>>),
-    /// `None` if it has failed. The block is opened again in its turn, when the failure may have passed.
+    /// The opening has ended; `None` if it has failed. The block is then opened again in its turn, when the failure may have passed.
     Done(Option<Reader>),
 }
 
 impl Opening {
-    /// A failure that the caller has waited for counts: another attempt with the same location would take as long again.
+    /// Returns the reader, or `None` if the caller should open the block itself. An error that the caller has waited for is returned, since
+    /// another attempt with the same location would take as long again.
     pub async fn reader(self) -> Option<Result<Reader, BlockError>> {
         match self {
             Self::Running(task) if task.is_finished() => task.await.ok().filter(Result::is_ok),

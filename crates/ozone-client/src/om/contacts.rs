@@ -15,9 +15,10 @@ use om_proto::read_consistency_hint::LocalLeaseContext;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Less than half of the time after which a silent leader is replaced, since one request may be sent into the pause.
+/// The longest gap after a served request in which a request accepts the lease. It is less than half of the time after which a silent leader
+/// is replaced, since one request may be sent into the pause.
 const GAP_MAX: Duration = Duration::from_millis(300);
-/// `OMRequest.readConsistencyHint`.
+/// The field number of `OMRequest.readConsistencyHint`.
 const HINT_FIELD: u32 = 7;
 
 /// The Ozone Managers by node id.
@@ -26,9 +27,9 @@ pub(super) struct Contacts(Mutex<BTreeMap<String, Contact>>);
 
 #[derive(Default)]
 struct Contact {
-    /// When the latest request was sent that it has served.
+    /// When the latest request that this OM has served was sent.
     served: Option<Instant>,
-    /// Whether it runs on the machine of this client. Only gateways learn that.
+    /// Whether this OM runs on the machine of this client. Only gateways learn that.
     is_local: Option<bool>,
 }
 
@@ -38,7 +39,7 @@ impl Contacts {
         if self.rules_out_pause(node, now) {
             return request;
         }
-        // It is merged into the request's hint. Java Ozone reads it only for the consistency LOCAL_LEASE.
+        // Protobuf merges the appended field into the request's hint. Java Ozone reads the context only for the consistency LOCAL_LEASE.
         let context = LocalLeaseContext { log_limit: None, lease_time_ms: Some(0) };
         let hint =
             ReadConsistencyHint { read_consistency: None, local_lease_context: Some(context) };

@@ -1,6 +1,6 @@
-//! Follower reads. A client reads from its first target, which it has drawn at random. Unless it is configured to, it
-//! does so only while many reads are in flight: a follower asks the leader before it responds, which spares the leader nothing
-//! until reads share that request.
+//! Follower reads. A client reads from its first target, which it has drawn at random. Unless follower reads are configured,
+//! it does so only while many reads are in flight: a follower asks the leader before it responds, so the leader is spared
+//! work only once several reads share that request.
 //!
 //! A read that this member leaves waiting is also sent to the leader. After a failure or a lost race, reads go to the leader until
 //! the member serves a probe in the background.
@@ -28,7 +28,7 @@ const BUSY_TICKS: u32 = 40;
 /// The pause before each probe, and its timeout.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// With 4 reads in flight, follower reads cost the leader three quarters more; with 64, 40 % less.
+/// The number of reads in flight from which follower reads pay off. With 4 in flight, they cost the leader 75% more; with 64, 40% less.
 const SHARED_READS_MIN: usize = 24;
 
 /// What the clients of all users know about the member that serves their reads.
@@ -128,7 +128,7 @@ impl OmClient {
         }
     }
 
-    /// Another follower must reject the read, because it would wait for a silent leader as well.
+    /// Sends a read that only the leader may serve. Another follower must reject it, because that one would wait for a silent leader as well.
     async fn read_at_leader(&self, id: CallId, body: Bytes) -> Result<Bytes, ClientError> {
         let mut request = OmRequest::decoded(&body).map_err(|error| super::undecodable(&error))?;
         request.read_consistency_hint = hint(ReadConsistencyProto::Default);
@@ -183,7 +183,8 @@ impl OmClient {
         });
     }
 
-    /// The probe is a real read, which a follower without contact to the leader cannot serve. Its status does not matter.
+    /// Probes the avoided member with a real read, which a follower without contact to the leader cannot
+    /// serve. The status of the response does not matter.
     async fn follower_serves(&self) -> bool {
         let inner = &*self.inner;
         let request = OmRequest {

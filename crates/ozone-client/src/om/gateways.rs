@@ -21,14 +21,15 @@ pub type LogObserver = Arc<dyn Fn(&OmRequest, u64) + Send + Sync>;
 /// The epochs in the responses to heartbeats. Every restore, rebuild and recovery of the Ozone Managers begins a new one.
 #[derive(Default)]
 pub(super) struct Epochs {
-    /// By node id, since former members may still respond beside a restored one.
+    /// The last epoch of each member, by node id. Former members may still respond beside a restored one, with another epoch.
     numbers: Mutex<HashMap<String, u64>>,
     changes: AtomicU64,
     has_heartbeats: AtomicBool,
 }
 
 impl Epochs {
-    /// A member's first response is a change unless it has the original epoch, since the restore may have come just before it.
+    /// Records a member's epoch. Its first response counts as a change unless it has the original epoch,
+    /// since a restore may have come just before that response.
     fn note(&self, node: &str, number: u64) {
         if self.numbers.lock().insert(node.to_owned(), number).unwrap_or(0) != number {
             self.changes.fetch_add(1, Ordering::Relaxed);
@@ -81,11 +82,11 @@ impl OmClient {
             .map_err(|_| ClientError::Malformed("the list of gateways"))
     }
 
-    /// Sends a gateway's heartbeat to one Ozone Manager, without retries. Later calls also go to the members that it names.
-    /// If it was restored, the next hsync of each writer of this client and its clones checks that its key is still open.
+    /// Sends a gateway's heartbeat to one Ozone Manager, without retries. Later calls also go to the members that the response names. If the
+    /// Ozone Manager was restored, the next hsync of each writer of this client and its clones checks that its key is still open.
     ///
     /// # Errors
-    /// It is unreachable or denies the call; `NOT_SUPPORTED_OPERATION` if it is Java Ozone or an earlier release.
+    /// The Ozone Manager is unreachable or denies the call; `NOT_SUPPORTED_OPERATION` if it is Java Ozone or an earlier release.
     pub async fn report_gateway(
         &self,
         target: &OmTarget,

@@ -22,14 +22,14 @@ pub struct Job {
 
 #[derive(Default, Clone, Copy)]
 struct Epochs {
-    /// That of the first response, until the job resumes in another.
+    /// The epoch in which the job writes: that of the first response, until the job resumes in another.
     own: Option<u64>,
-    /// The last one that an OM has named.
+    /// The last epoch that an OM has named.
     latest: Option<u64>,
 }
 
 impl Job {
-    /// Waits until a response shows that the OM is in another epoch, and returns that.
+    /// Waits until a response shows that the OM is in another epoch than the job, and returns that epoch.
     pub async fn interrupted(&self) -> u64 {
         loop {
             let noticed = self.noticed.notified();
@@ -47,7 +47,8 @@ impl Job {
         self.epochs.lock().own = Some(epoch);
     }
 
-    /// Notes the epoch of a response. A rejection gets no status, which a caller could take for a fact about its key.
+    /// Records the epoch of a response. A rejection becomes an error without a status, since a caller
+    /// could mistake a status for a fact about its key.
     pub(super) fn receive(&self, response: Bytes) -> Result<Bytes, ClientError> {
         let EpochNotice { epoch, is_rejected, .. } = EpochNotice::of(&response);
         if epoch.is_some() {
@@ -81,7 +82,7 @@ impl OzoneClient {
 }
 
 impl OmClient {
-    /// Encodes a request, with the epoch if it is a job's.
+    /// Encodes a request. If this client belongs to a job, the job's epoch is appended.
     pub(super) fn encode(&self, request: &OmRequest) -> Bytes {
         let mut body = request.encoded();
         if let Some(job) = &self.job {

@@ -18,7 +18,7 @@ pub(crate) struct ClusterTime {
 }
 
 impl OmClient {
-    /// This machine's clock applies if the Ozone Manager lacks the method.
+    /// Reads the cluster time, or this machine's clock if the Ozone Manager lacks the method.
     pub(crate) async fn cluster_time(&self) -> Result<ClusterTime, ClientError> {
         let Some(mut response) = self.call_if_supported(CLUSTER_TIME, Bytes::new()).await? else {
             let now = Utc::now();
@@ -31,7 +31,7 @@ impl OmClient {
         Ok(ClusterTime { earliest: next()?, latest: next()? })
     }
 
-    /// The offset of the leader's time zone at a time. This machine's applies if the Ozone Manager lacks the method.
+    /// The offset of the leader's time zone at a time, or that of this machine's zone if the Ozone Manager lacks the method.
     pub(crate) async fn utc_offset(&self, time_ms: i64) -> Result<FixedOffset, ClientError> {
         let request = Bytes::copy_from_slice(&time_ms.to_be_bytes());
         let offset = match self.call_if_supported(UTC_OFFSET, request).await? {

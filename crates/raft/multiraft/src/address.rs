@@ -1,4 +1,4 @@
-//! A member that has moved to another address.
+//! Lets a member that has moved announce its new address to its Raft group.
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
@@ -11,10 +11,10 @@ use crate::handlers::from_exception;
 use crate::types::GroupId;
 
 impl MultiRaft {
-    /// Asks the leader to list this member as `own`, and leaves the other members as they are. A leader of Ratis ignores addresses
-    /// when it compares configurations, so it agrees without a change.
+    /// Asks the leader to list this member as `own`, and leaves the other members as they are. A Java leader ignores addresses when it
+    /// compares configurations, so it agrees without changing anything.
     ///
-    /// The member hears from no leader, so it asks all members. One that is silent keeps this call waiting unless another succeeds.
+    /// A member that has moved hears from no leader, so it asks all members. A silent member keeps this call waiting unless another succeeds.
     ///
     /// # Errors
     /// The group does not run on this node, or no member leads it.

@@ -1,4 +1,4 @@
-//! What a member does while its disk is stalled or full: it leaves the group to the others, and returns when the disk does.
+//! What a member does while its disk is stalled or full: it leaves the group to the other members, and returns when the disk works again.
 
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ use crate::actor::Actor;
 use crate::group::{Event, Group};
 use crate::{GroupId, MultiRaft};
 
-/// The error of a peer's request to such a member. Its leader then stops waiting for it.
+/// The error that such a member returns to its peers. The leader then stops waiting for the member.
 pub(crate) const DISK_UNAVAILABLE: &str = "the disk of this member is stalled or full";
 
 /// With fewer free bytes, the disk of a log counts as full.
@@ -65,8 +65,8 @@ impl Actor {
         self.group.withdrawn.store(is_stalled && has_led, Ordering::Release);
     }
 
-    /// Sends the clients of a former leader to its successor. Usually that waits until the new term is synced, and committed
-    /// writes are still applied.
+    /// Redirects the clients of a former leader whose disk is stalled or full to its successor. With a working disk, the redirect waits
+    /// until the new term is synced, and committed writes are still applied.
     pub fn redirect_clients_without_disk(&mut self) {
         if !self.stalled && !self.log.space().is_full() {
             return;

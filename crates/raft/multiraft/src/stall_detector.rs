@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-/// How long a disk may complete no write.
+/// A disk has stalled if it completes no write for this long.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for a disk that has paused before. A longer pause was a fault, and does not raise the timeout.
+/// The highest timeout for a disk that has paused before. A pause longer than this was a fault, and does not raise the timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// How long a pause raises the timeout.
 const PAUSE_MEMORY: Duration = Duration::from_secs(300);
@@ -23,14 +23,14 @@ pub struct StallDetector {
 }
 
 impl StallDetector {
-    /// Takes the number of finished writes if one is under way.
+    /// Takes a sample of the number of finished writes, or `None` if no write is under way. Returns whether the queue has stalled.
     pub fn sample_count(&mut self, finished: Option<u64>, now: Instant) -> bool {
         let unchanged = self.waiting.filter(|(count, _)| Some(*count) == finished);
         self.waiting = unchanged.or(finished.map(|count| (count, now)));
         self.sample_wait(unchanged.map_or(Duration::ZERO, |(_, since)| now - since), now)
     }
 
-    /// Takes the time for which no write has finished. Returns whether that is a stall.
+    /// Takes a sample of the time for which no write has finished. Returns whether the queue has stalled.
     pub fn sample_wait(&mut self, wait: Duration, now: Instant) -> bool {
         let before = std::mem::replace(&mut self.last_wait, wait);
         let timeout = self.raised.filter(|(_, end)| now < *end).map_or(TIMEOUT, |(it, _)| it);
@@ -45,7 +45,7 @@ impl StallDetector {
 mod tests {
     use super::*;
 
-    /// The samples of ten minutes at which a stall begins.
+    /// Takes samples for ten minutes, and returns those at which a stall begins.
     fn stalls(finished: impl Fn(u32) -> Option<u32>) -> Vec<u32> {
         let (mut detector, start, mut was) = (StallDetector::default(), Instant::now(), false);
         let begins = |sample: &u32| {

@@ -1,5 +1,5 @@
-//! A follower that responds again after an absence. Until it has caught up, watches do not wait for it. Leadership returns to it
-//! only after a delay, because connections from it and from clients recover later than the leader's.
+//! Tracks a follower that responds again after an absence. Until it has caught up, watches do not wait for it. Leadership returns to it only
+//! after a delay, because its own connections and those of clients recover later than the leader's.
 
 use crate::core::Core;
 use crate::types::{Millis, PeerId};
@@ -9,7 +9,7 @@ use crate::types::{Millis, PeerId};
 pub(crate) struct Rejoin {
     /// The leader does not yield to the follower before this time.
     pub(crate) settled_at: Millis,
-    /// The start and the last log index of the current round of catching up.
+    /// When the current round of catching up began, and the log index at which it ends.
     round: Option<(Millis, Option<u64>)>,
 }
 
@@ -20,7 +20,7 @@ impl Rejoin {
 }
 
 impl Core {
-    /// Follows up on a reply that came `absence` after the previous one.
+    /// Updates a follower's rejoin state after a reply that came `absence` after the previous one.
     pub(crate) fn track_rejoin(&mut self, from: &PeerId, absence: Millis) {
         let (now, last, settings) = (self.now, self.log.last_index(), &self.settings);
         let long = settings.shortest_timeout(settings.promised_heartbeat);

@@ -17,12 +17,12 @@ impl Core {
         }
         let is_leaderless = self.leader.is_none() && matches!(self.role, RoleState::Follower(_));
         if has_recovered && is_leaderless && self.settings.pre_vote && self.may_campaign() {
-            // The successor may have lost its election. If it has not, this pre-vote fails.
+            // The successor may have lost its election. If it has won, this pre-vote fails.
             self.campaign(false);
         }
     }
 
-    /// The best follower, if those with working disks are a majority. Where all disks are slow, the leader stays.
+    /// The best follower to hand over to, provided that the followers with working disks are a majority. If all disks are slow, the leader stays.
     fn successor(&self) -> Option<PeerId> {
         let (leading, conf) = (self.leading()?, self.conf());
         if leading.transfer.is_some() || self.is_changing() || self.now < leading.yield_not_before {

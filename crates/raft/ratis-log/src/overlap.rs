@@ -1,7 +1,7 @@
 //! Lets the syncs of several logs overlap on a slow disk.
 //!
-//! A file system commits concurrent syncs together. One after the other, the votes of a dozen groups can take longer than an election
-//! timeout, so that none of them gets a leader. On a fast disk, the threads would cost more than they save.
+//! A file system commits concurrent syncs together. Synced one after the other, the votes of a dozen groups can take longer than an election
+//! timeout, so that no group gets a leader. On a fast disk, the threads would cost more than they save.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -17,9 +17,9 @@ const THREADS_MAX: usize = 32;
 pub(crate) enum Overlap {
     /// The writer has no thread of its own, and must start none.
     Never,
-    /// The disk was fast in the last round.
+    /// The disk was fast in the last round, so syncs overlap only once one is slow.
     OnceSlow,
-    /// The disk was slow in the last round, or there was none.
+    /// The disk was slow in the last round, or there was no round yet, so syncs overlap from the start.
     Now,
 }
 

@@ -25,7 +25,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 const SLOT_MS: u64 = 64;
 /// Longer periods are rounded to a multiple of this, so that their ticks coincide.
 const COMMON_MS: u64 = 4 * SLOT_MS;
-/// Rounding would distort shorter periods, and longer ones cause few wake-ups.
+/// The periods that are aligned. Rounding would distort shorter ones, and longer ones cause few wake-ups.
 const ALIGNED: RangeInclusive<Duration> = Duration::from_millis(160)..=Duration::from_secs(10);
 
 static ORIGIN: OnceLock<Instant> = OnceLock::new();

@@ -1,5 +1,7 @@
-//! The compiler treats the body of an `async fn` like generic code: every crate that awaits it compiles it again, with all that it
-//! awaits in turn, and at that crate's level of optimization. Ten crates await the client's calls.
+//! The attribute `#[compile_once]`, which keeps an `async fn` from being compiled in every crate that awaits it.
+//!
+//! The compiler treats the body of an `async fn` like generic code: every crate that awaits it compiles it again, with all that it awaits in
+//! turn, and at that crate's level of optimization. Ten crates await the client's calls.
 
 use proc_macro::TokenStream;
 use quote::quote;

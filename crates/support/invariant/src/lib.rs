@@ -23,8 +23,8 @@ static IS_SIMULATION: AtomicBool = AtomicBool::new(false);
 static IS_ENABLED: LazyLock<AtomicBool> =
     LazyLock::new(|| AtomicBool::new(std::env::var_os(VARIABLE).is_some_and(|value| value == "1")));
 
-/// Enables the checks for the rest of this process, which reports the panics itself: violations are not recorded. This is for
-/// simulations, whose planted bugs violate invariants on purpose. Other tests need no call.
+/// Enables the checks for the rest of this process, and stops recording violations in the file. This is for simulations, which report the
+/// panics themselves, and whose planted bugs violate invariants on purpose. Other tests need no call.
 pub fn enable() {
     IS_SIMULATION.store(true, Ordering::Relaxed);
     IS_ENABLED.store(true, Ordering::Relaxed);

@@ -22,7 +22,7 @@ const AMPLE_FREE_BYTES_MIN: u64 = 64 << 20;
 /// An open database.
 pub(crate) struct Handle {
     pub db: DB,
-    /// Why it is read-only for now.
+    /// Why the database is read-only for now; `None` if it is writable.
     pub no_space: Option<DbError>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn open(
         Err(cause) if is_full_disk(&cause) => {}
         opened => return opened,
     }
-    // The flush would have made the recovered rows durable.
+    // Sync the write-ahead logs, since the flush that would have made their rows durable is skipped.
     for log in host.entries(path).iter().filter(|entry| entry.name().ends_with(".log")) {
         let synced = host.open(&log.path, OpenMode::Read).and_then(|file| file.sync_data());
         synced.map_err(|cause| error(&log.path, format!("IO error: failed to sync: {cause}")))?;

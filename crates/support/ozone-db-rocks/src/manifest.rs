@@ -3,8 +3,8 @@
 //! After a power cut, a file can have its new length while any of its new sectors still read as zeros.
 //! RocksDB ignores a last record that is cut short, but takes one with such a gap for corruption.
 //!
-//! A disk that has lost synced sectors leaves the same zeros. Without those records, RocksDB would serve older rows and delete the
-//! SST files of the newer ones. So the other files must show that it has never acted on the missing records.
+//! A disk that has lost synced sectors leaves the same zeros. Without those records, RocksDB would serve older rows and delete the SST files
+//! of the newer ones. So the manifest is truncated only if the other files show that RocksDB has never acted on the missing records.
 
 mod edits;
 
@@ -35,7 +35,7 @@ pub fn recover_manifest(database: &Path) -> Result<(), DbError> {
 /// The directory in which RocksDB can read a database that must not be changed.
 pub(crate) enum Readable {
     Itself(PathBuf),
-    /// Links to its files, and the manifest without its torn record.
+    /// A temporary directory with links to the database's files, and the manifest without its torn record.
     Repaired(TempDir),
 }
 
@@ -69,7 +69,7 @@ impl Readable {
 
 struct Manifest {
     path: PathBuf,
-    /// RocksDB numbers all its files in the order of their creation.
+    /// The manifest's file number. RocksDB numbers all its files in the order of their creation.
     number: u64,
     bytes: Vec<u8>,
 }
@@ -98,7 +98,7 @@ impl Manifest {
         Err(error(database, message))
     }
 
-    /// Keeps a copy if more than zeros are removed, since nothing can tell what those bytes were.
+    /// Truncates the manifest. A copy is kept if more than zeros are removed, since nothing can tell what those bytes were.
     fn truncate(&self, length: usize) -> io::Result<()> {
         if self.bytes[length..].iter().any(|&byte| byte != 0) {
             let mut copy = File::create(self.path.with_extension("torn"))?;
@@ -112,7 +112,7 @@ impl Manifest {
         error(&self.path, format!("IO error: {cause}"))
     }
 
-    /// What shows that records after `edits` were synced.
+    /// Describes the evidence, if there is any, that records after `edits` were synced and then lost.
     fn evidence_of_loss(
         &self,
         database: &Path,

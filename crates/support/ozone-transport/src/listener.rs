@@ -44,7 +44,7 @@ pub fn connections_max() -> usize {
 pub struct BoundAddress(Arc<Mutex<SocketAddr>>);
 
 impl BoundAddress {
-    /// It stays at `address` until a listener [publishes](Listener::publishing) another.
+    /// Creates a value that stays at `address` until a listener [publishes](Listener::publishing) another.
     pub fn new(address: SocketAddr) -> Self {
         Self(Arc::new(Mutex::new(address)))
     }
@@ -60,14 +60,14 @@ type Move = (SocketAddr, Option<TcpListener>);
 
 /// Accepts the connections of one port.
 pub struct Listener {
-    /// This socket stays open, because the machine may keep its address or get it back.
+    /// The socket at the original address. It stays open, because the machine may keep that address or get it back.
     first: TcpListener,
-    /// The socket at the address of the host name, while that is another one.
+    /// The socket at the address of the host name, while that differs from the original one.
     moved: Option<TcpListener>,
     host: Option<String>,
     next_move: BoxFuture<'static, Move>,
     published: Option<BoundAddress>,
-    /// A connection whose descriptor is a reserved one. Further ones wait in the kernel.
+    /// An accepted connection that waits for a descriptor below [`connections_max`]. Further connections wait in the kernel.
     waiting: Option<(std::net::TcpStream, SocketAddr)>,
     warned: Option<Instant>,
 }
@@ -81,7 +81,7 @@ impl Listener {
         Self { first, moved: None, host, next_move, published: None, waiting: None, warned: None }
     }
 
-    /// Makes it store each new address in `address`.
+    /// Makes the listener store each new address in `address`.
     #[must_use]
     pub fn publishing(self, address: BoundAddress) -> Self {
         Self { published: Some(address), ..self }
@@ -131,7 +131,8 @@ impl Listener {
     }
 }
 
-/// The kernel assigns the lowest free descriptor, so a high one means that all below it are in use, by whatever part of the process.
+/// Whether a socket's descriptor is below [`connections_max`]. The kernel assigns the lowest free descriptor, so a high one means that all
+/// below it are in use, by whatever part of the process.
 fn is_unreserved(socket: &impl AsRawFd) -> bool {
     usize::try_from(socket.as_raw_fd()).is_ok_and(|descriptor| descriptor < connections_max())
 }
@@ -153,7 +154,7 @@ fn next_move(
                 continue;
             }
             for new in found {
-                // Both fail until the machine has the address.
+                // Either bind fails until the machine has the address.
                 let bound = match new == first {
                     true => UdpSocket::bind((new.ip(), 0)).map(|_| None),
                     false => TcpListener::bind(new).await.map(Some),

@@ -1,4 +1,4 @@
-//! Looks up the names of the machines that a process deals with again and again.
+//! Resolves and caches the names of the machines that a process deals with again and again.
 //!
 //! DNS can fail or hang while those machines are well. A name then keeps its last addresses, as it does in Hadoop's client.
 
@@ -14,7 +14,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// A machine that returns with another IP address is found after this time.
+/// How long a lookup is reused. A machine that returns with another IP address is found after this time.
 const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
 /// How long a lookup may delay the calls to a machine whose last addresses are known.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
@@ -38,8 +38,8 @@ pub async fn resolve(host: &str) -> io::Result<Arc<[IpAddr]>> {
     found.or_else(|error| RESOLVER.hinted(host).ok_or_else(|| io::Error::new(error.kind(), error)))
 }
 
-/// A further line for the message that redirects a client to `HOST:PORT`. A client that has started since the name was lost has no
-/// last address of its own.
+/// A line with the last known IP address of `HOST:PORT`, to append to a message that redirects a client there. A client that has started
+/// since the name stopped resolving has no last address of its own.
 pub fn hint(address: &str) -> String {
     let known = split(address).ok().and_then(|(host, _)| Some((host, RESOLVER.last(host)?)));
     known.map(|(host, ip)| format!("{HINT}{host} is {ip}")).unwrap_or_default()
@@ -102,7 +102,7 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 /// Splits `HOST:PORT`, and removes the brackets of an IPv6 address.
 ///
 /// # Errors
-/// It has no port.
+/// The address has no port.
 pub fn split(address: &str) -> io::Result<(&str, u16)> {
     let parts = address.rsplit_once(':');
     parts
@@ -133,11 +133,11 @@ impl Resolver {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts no lookup.
+    /// The last known address of `host`, for a hint. This starts no lookup.
     fn last(&self, host: &str) -> Option<IpAddr> {
         let Lookup { found, previous, .. } = self.lookups().get(host)?.clone();
         let last = found.peek().and_then(|it| it.clone().ok()).or(previous)?;
-        // A loopback address means another machine to the client.
+        // A loopback address is left out, since it would lead the client to its own machine.
         last.iter().copied().filter(|it| !it.is_loopback()).min()
     }
 

@@ -21,7 +21,7 @@ const ABSENT: &str = "-";
 
 pub(super) struct Journal {
     path: PathBuf,
-    /// Tells a running repair from an interrupted one.
+    /// The lock on the file distinguishes a running repair from an interrupted one.
     _lock: File,
 }
 
@@ -54,7 +54,7 @@ impl Journal {
         paths: &[PathBuf],
         repair: &mut Repair<'_>,
     ) -> anyhow::Result<Self> {
-        // An undo must not take what an earlier repair has kept, even if the clock has gone back.
+        // Choose an unused suffix, so that an undo cannot take what an earlier repair has kept, even if the clock has gone back.
         while paths.iter().any(|path| repair.kept_path(path).exists()) {
             repair.suffix.push('0');
         }
@@ -67,7 +67,7 @@ impl Journal {
         Self::lock(path)
     }
 
-    /// That of an interrupted repair.
+    /// Returns the journal of an interrupted repair, if there is one.
     pub fn find(directory: &Path, service: &str) -> anyhow::Result<Option<Self>> {
         let path = path(directory, service);
         path.try_exists()?.then(|| Self::lock(path)).transpose()
@@ -84,8 +84,8 @@ impl Journal {
         }
     }
 
-    /// Puts the former files back, and keeps the unfinished ones. This too can be interrupted and repeated.
-    /// If an operator has deleted one of them, the journal stays, and the state can only be replaced.
+    /// Puts the former files back, and keeps the unfinished ones under other names. An undo too can be interrupted and repeated. If an
+    /// operator has deleted one of the former files, the journal stays, and the state can only be replaced.
     pub fn undo(self) -> anyhow::Result<()> {
         let text = fs::read_to_string(&self.path)?;
         let Some((suffix, entries)) = text.split_once('\n') else { return Ok(()) };
@@ -113,7 +113,7 @@ impl Journal {
         if is_whole { self.finish() } else { Ok(()) }
     }
 
-    /// Lets the daemon start.
+    /// Removes the journal, which lets the daemon start.
     pub fn finish(self) -> anyhow::Result<()> {
         Ok(durable::remove(&self.path)?)
     }

@@ -20,21 +20,23 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A configured member of a service.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Its node id.
+    /// The member's node id.
     pub node: String,
-    /// Its port for clients, as `host:port`.
+    /// The member's address for clients, as `host:port`.
     pub address: String,
 }
 
 impl Peer {
-    /// Whether it accepts connections.
+    /// Whether the member accepts connections.
     pub fn is_running(&self) -> bool {
         let mut resolved = self.address.to_socket_addrs().into_iter().flatten();
         resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok())
     }
 
+    /// Checks that the member is stopped.
+    ///
     /// # Errors
-    /// It is running.
+    /// The member is running.
     pub fn require_stopped(&self) -> anyhow::Result<()> {
         let Self { node, address } = self;
         ensure!(
@@ -49,15 +51,15 @@ impl Peer {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LocalState {
-    /// The id of its cluster.
+    /// The id of the member's cluster.
     pub cluster_id: String,
-    /// Its last log index.
+    /// The last log index.
     pub index: u64,
     /// The Raft term of that entry; 0 for SCM, whose states are not compared.
     pub term: u64,
-    /// Whether it has a key or a container. A cluster that was created by a start on empty disks gets neither.
+    /// Whether the member has a key or a container. A cluster that was created by a start on empty disks gets neither.
     pub has_data: bool,
-    /// Whether it is known to be the only member of its Raft group.
+    /// Whether the member is known to be the only one of its Raft group.
     pub is_alone: bool,
 }
 
@@ -66,29 +68,29 @@ pub struct LocalState {
 pub struct Member {
     /// `om` or `scm`.
     pub daemon: &'static str,
-    /// The id of its service.
+    /// The id of the member's service.
     pub service: String,
-    /// Itself.
+    /// The member's own node id and address.
     pub own: Peer,
     /// The other members.
     pub peers: Vec<Peer>,
-    /// The directory that contains its database.
+    /// The directory that contains the database.
     pub directory: PathBuf,
-    /// The directory of its Raft group, and those of former ones.
+    /// The directory of the member's Raft group, followed by those of former groups.
     pub logs: Vec<PathBuf>,
-    /// What belongs to its database, but is stored beside it.
+    /// The paths that belong to the database, but are stored beside it.
     pub attachments: Vec<PathBuf>,
-    /// What binds it to a cluster.
+    /// The paths that bind the member to a cluster.
     pub identity: Vec<PathBuf>,
 }
 
 impl Member {
-    /// The path of its database.
+    /// The path of the database.
     pub fn database(&self) -> PathBuf {
         self.directory.join(format!("{}.db", self.daemon))
     }
 
-    /// The segments of its Raft log, `log_FIRST-LAST` or `log_inprogress_FIRST`, with their first indexes.
+    /// The segments of the Raft log, `log_FIRST-LAST` or `log_inprogress_FIRST`, with their first indexes.
     fn segments(&self) -> impl Iterator<Item = (u64, fs::DirEntry)> {
         let files = self.logs.first().and_then(|log| log.join("current").read_dir().ok());
         files.into_iter().flatten().flatten().filter_map(|file| {
@@ -98,6 +100,8 @@ impl Member {
         })
     }
 
+    /// Checks that the Raft log continues the database without a gap.
+    ///
     /// # Errors
     /// Entries are missing between a database at the log index `applied` and the Raft log.
     pub fn require_log_after(&self, applied: Option<u64>) -> anyhow::Result<()> {
@@ -110,14 +114,14 @@ impl Member {
         Ok(())
     }
 
-    /// When its Raft log was last written, in milliseconds since 1970.
+    /// When the Raft log was last written, in milliseconds since 1970.
     pub fn written_ms(&self) -> Option<u64> {
         let written =
             self.segments().filter_map(|(_, it)| it.metadata().ok()?.modified().ok()).max()?;
         written.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
     }
 
-    /// Why its service has rejected its state.
+    /// Why the service has rejected this member's state, if it has.
     pub fn rejection(&self) -> Option<&'static str> {
         if diverged::check(&self.directory, self.daemon).is_err() {
             return Some("it has diverged from the majority");
@@ -127,8 +131,10 @@ impl Member {
             .then_some("it was removed from its service")
     }
 
+    /// Checks that all members of the service are stopped.
+    ///
     /// # Errors
-    /// A member of its service is running.
+    /// A member is running.
     pub fn require_all_stopped(&self) -> anyhow::Result<()> {
         std::iter::once(&self.own).chain(&self.peers).try_for_each(Peer::require_stopped)
     }
@@ -144,10 +150,10 @@ impl Member {
         })
     }
 
-    /// Sets its state and identity aside, so that it can be bootstrapped from the leader.
+    /// Sets the member's state and identity aside, so that it can be bootstrapped from the leader.
     ///
     /// # Errors
-    /// It has no peers, or the disk failed.
+    /// The member has no peers, or the disk failed.
     pub fn reset(&self, repair: &mut Repair<'_>) -> anyhow::Result<()> {
         ensure!(
             !self.peers.is_empty(),
@@ -159,7 +165,7 @@ impl Member {
         self.atomically(&paths, repair, |repair| set_aside(&paths, repair))
     }
 
-    /// Sets its state and identity aside, and lets `build` create those of a service's only member, in the step `what`.
+    /// Sets the member's state and identity aside, and lets `build` create those of a service's only member. `what` describes that step.
     ///
     /// # Errors
     /// A member is running, `build` failed, or the disk failed.
@@ -179,7 +185,7 @@ impl Member {
         })
     }
 
-    /// Makes it the only member of its service, on a copy of its database. `replay` applies the log entries that the database lacks,
+    /// Makes this the only member of its service, on a copy of its database. `replay` applies the log entries that the database lacks,
     /// committed or not: no other log is left that could contradict them. `begin` starts the new history and its log.
     ///
     /// # Errors

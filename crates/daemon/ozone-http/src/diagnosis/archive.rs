@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ArchiveState {
-    /// It has a checkpoint and all changes since, up to the lag.
+    /// Whether the archive has a checkpoint and all changes since, up to the lag.
     pub restorable: bool,
-    /// Blocks are freed without waiting for it.
+    /// Whether blocks are freed without waiting for the archive.
     pub suspended: bool,
-    /// The age of the oldest change that it lacks.
+    /// The age of the oldest change that the archive lacks.
     pub lag_seconds: u64,
     /// The retention time.
     pub window_seconds: u64,
@@ -19,15 +19,15 @@ pub struct ArchiveState {
     pub restorable_spans: Vec<(u64, u64)>,
     /// What can be restored, or why nothing can, for an operator. Earlier releases do not report it.
     pub summary: Option<String>,
-    /// The number of blocks that it keeps but cannot read.
+    /// The number of blocks that the Ozone Manager keeps but cannot read.
     pub unreadable_blocks: u64,
-    /// Why the first of them cannot be read.
+    /// Why the first of those blocks cannot be read.
     pub unreadable_cause: Option<String>,
-    /// Its size on one replica.
+    /// The size of the archive on one replica.
     pub bytes: u64,
     /// The current failure.
     pub error: Option<String>,
-    /// For how long its blocks could not be listed.
+    /// For how long the archive's blocks could not be listed.
     pub unchecked_seconds: u64,
 }
 
@@ -38,11 +38,11 @@ pub struct ArchiveState {
 pub struct NoArchive {
     /// The cause.
     pub cause: String,
-    /// How to get one; `None` if the operator wants none.
+    /// How to get an archive; `None` if the operator wants none.
     pub advice: Option<String>,
     /// Whether a retention time is set, for which the operator expects an archive.
     pub has_retention: bool,
-    /// If it waits for datanodes, how many it needs.
+    /// If the archive waits for datanodes, how many it needs.
     pub needed_datanodes: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! Reads of a replica whose Raft log has more than it.
+//! Reads of a replica that has not applied all of its Raft log.
 
 use std::sync::Arc;
 use std::time::Duration;

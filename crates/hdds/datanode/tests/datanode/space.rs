@@ -1,4 +1,4 @@
-//! What a full volume still takes.
+//! The writes that a full volume still accepts.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use ozone_metrics::Records;
 use super::Archive;
 use super::settings::ENABLED;
 
-/// With a longer lag, or without a listing for so long, the archive does not count as current.
+/// The archive does not count as current if it lags this much, or could not be listed for this long.
 const STALE: Duration = Duration::from_secs(30);
 
 /// What an operator can restore. Times are in seconds since 1970.
@@ -90,7 +90,7 @@ impl Archive {
                 Offer::Only((now_ms / 1_000).saturating_sub(status.lag.as_secs()))
             }
             Some(history) => Offer::Only(history.end.time_ms / 1_000),
-            // Such a member does not list the archive.
+            // A member that is not ready does not list the archive.
             None if !self.member.role().is_ready => {
                 Offer::Unknown("this Ozone Manager is not ready".to_owned())
             }
@@ -98,12 +98,12 @@ impl Archive {
         }
     }
 
-    /// Whether a history has changes that a restore has left out of this OM's.
+    /// Whether a history has changes that a restore has left out of this OM's own history.
     pub(super) fn is_abandoned(&self, history: &History) -> bool {
         self.member.history.origin().has_abandoned(history.end.index)
     }
 
-    /// `None` if this OM does not archive.
+    /// The state of the archive for `ozone admin status`; `None` if this OM does not archive.
     pub fn state(&self) -> Option<ArchiveState> {
         let (status, mut state) = (self.status()?, ArchiveState::default());
         let offer = self.offer(&status);
@@ -130,7 +130,7 @@ impl Archive {
         Some(state)
     }
 
-    /// `None` if this OM archives.
+    /// Why this OM does not archive, with advice for the operator; `None` if it does archive.
     pub fn absence(&self) -> Option<NoArchive> {
         if self.is_enabled() {
             return None;

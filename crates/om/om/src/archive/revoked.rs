@@ -1,4 +1,4 @@
-//! Finds in the archive and in this member's database what was revoked after a state, and keeps that in force when the state is restored.
+//! Keeps revocations in force across a restore. The archive and this member's database show what was revoked after the restored state.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::settings::Settings;
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub enum Restored<'a> {
-    /// That of this member.
+    /// The state of this member.
     Local,
-    /// That of a backup.
+    /// The state in a backup.
     Backup(&'a Backup),
-    /// One from the archive.
+    /// A state from the archive.
     Archived(&'a Archived),
 }
 
@@ -34,14 +34,14 @@ pub enum Restored<'a> {
 #[derive(Debug, Default)]
 pub struct Revoked {
     found: Revocations,
-    /// Why there may be more.
+    /// The error that ended the search, if any. There may then be more revocations.
     failure: Option<anyhow::Error>,
-    /// Only lists them, so that the restore undoes them.
+    /// Whether the revocations are only listed and not applied, so that the restore undoes them.
     pub are_undone: bool,
 }
 
 impl Revoked {
-    /// Finds as many as it can: no failure here may prevent a restore.
+    /// Finds the revocations after `state`, as many as it can. It never fails, because no error here may prevent a restore.
     pub fn after<'a>(
         conf: &'a Configuration,
         query: &'a ArchiveQuery,
@@ -59,7 +59,7 @@ impl Revoked {
                         search(conf, query, linked(backup)?.path(), None, &mut found).await
                     }
                     Restored::Archived(it) => {
-                        // It occupies the usual place for downloads.
+                        // The archived state occupies the default directory for downloads, so further downloads go below it.
                         let directory = &it.fetched.directory;
                         search(conf, query, directory, Some(directory), &mut found).await
                     }
@@ -70,7 +70,7 @@ impl Revoked {
         })
     }
 
-    /// Adds them to the restored tables, unless they are to be undone. Returns a line for each.
+    /// Adds the revocations to the restored tables, unless they are to be undone. Returns a line of text for each.
     pub(crate) fn apply(&self, restored: &TableCache) -> anyhow::Result<Vec<String>> {
         let planned = self.found.plan(restored);
         if self.are_undone {
@@ -95,7 +95,7 @@ impl Revoked {
                 false => "These later revocations stay in force; to undo them, repeat the restore with --undo-revocations:",
             });
         }
-        // Users choose the names.
+        // The lines contain names that users have chosen, so control characters are escaped.
         lines.iter().for_each(|line| repair.note(&format!("  {}", line.escape_debug())));
         match revoked.map(|it| &it.failure) {
             None if !repair.is_dry_run() => repair.note(VALID),
@@ -107,7 +107,8 @@ impl Revoked {
     }
 }
 
-/// `directory` has the restored `om.db`. If the log does not reach back to it, later states of its epoch are fetched to `downloads`.
+/// Collects the revocations after the state of the `om.db` in `directory`. If the log does not reach back to that state, later states of its
+/// epoch are fetched to `downloads`.
 async fn search(
     conf: &Configuration,
     query: &ArchiveQuery,
@@ -143,7 +144,8 @@ async fn search(
         ..query.clone()
     };
     let mut log = observe_log(found, index).await?;
-    // The last state lacks what was deleted or renamed since this one, and the log has no permissions of a deleted object.
+    // Bridge a gap in the log with the first checkpoint after it. The last state alone would not do: it lacks what was deleted or renamed
+    // since that checkpoint, and the log has no permissions of a deleted object.
     if log.incomplete.contains(&own)
         && let Some(first) = first_checkpoint_after(conf, &connection, &last, index).await
     {
@@ -153,7 +155,7 @@ async fn search(
     if log.incomplete.remove(&own) {
         observe_state(found, &last).await?;
     }
-    // The archive was failing or turned off when the member made its last changes.
+    // The member's own database has more changes if the archive was failing or turned off when the member made them.
     let local = successor(conf, index, log.index);
     if let Some((local, epoch)) = &local {
         found.observe_state(&store, *epoch, local)?;

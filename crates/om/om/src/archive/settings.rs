@@ -35,19 +35,20 @@ pub(crate) struct ArchiveSettings {
     pub is_unreplicated: bool,
     /// Whether a retention time is set, under either name.
     pub has_retention: bool,
-    /// RATIS/THREE, unless the operator enables it where the default is RATIS/ONE. An erasure-coded container cannot be read before the OM is back.
+    /// The replication config of the archive: RATIS/THREE, or RATIS/ONE if the operator enables the archive where that is the default. It is
+    /// never erasure coding, because an erasure-coded container cannot be read before the OM is back.
     pub replication: ReplicationConfig,
     pub policy: Policy,
 }
 
 impl ArchiveSettings {
-    /// `directory` is that of `om.db`.
+    /// Reads the settings. `directory` contains `om.db`.
     pub fn read(
         conf: &Configuration,
         directory: &Path,
         default_replication: ReplicationConfig,
     ) -> anyhow::Result<Self> {
-        // A torn file is completed, and the settings are read again, before the database is opened.
+        // A torn VERSION file does no harm here: it is completed, and the settings are read again, before the database is opened.
         let version = properties::read_torn(&init::version_path(directory)).ok().flatten();
         let is_default =
             version.is_some_and(|pairs| pairs.contains_key(DEFAULT_MARK)) && !conf.is_set(ENABLED);

@@ -13,15 +13,15 @@ use super::fetch::{ArchiveQuery, Archived, Connection, hold_deletions};
 use super::member::applied_by;
 use crate::ids::now_ms;
 
-/// The states of a service that do not depend on its members.
+/// What SCM and the datanodes have of a service, without its Ozone Managers.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Survey {
-    /// That of SCM.
+    /// The cluster id that SCM reports.
     pub cluster_id: String,
     /// The host names of the datanodes that send heartbeats.
     pub datanodes: Vec<String>,
-    /// Those of the archive, the highest epoch first.
+    /// The histories in the archive, the highest epoch first.
     pub histories: Vec<History>,
     /// The state that the query selects, with its doubts among the warnings.
     pub selected: anyhow::Result<Fetched>,
@@ -32,7 +32,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Waits for datanodes as a fetch does, but downloads and changes nothing.
+    /// Surveys the archive. It waits for datanodes as a fetch does, but downloads and changes nothing.
     ///
     /// # Errors
     /// SCM failed, or belongs to another cluster.
@@ -80,7 +80,7 @@ impl Survey {
         })
     }
 
-    /// Keeps the blocks of all states until the next release.
+    /// Puts deletions on hold, which keeps the blocks of all states until the hold is released.
     ///
     /// # Errors
     /// SCM failed.

@@ -34,7 +34,7 @@ pub(crate) struct FeatureLevels {
     tables: CurrentTables,
     leadership: watch::Receiver<Leadership>,
     upgrade: Arc<Upgrade>,
-    /// This leader's last change, which its next entry takes into the row.
+    /// The last change that this OM has made as the leader. Its next log entry writes the change to the row.
     proposed: RwLock<Option<GroupLevel>>,
     estimate: RwLock<Estimate>,
     /// The followers for which an unconfirmed report of an older release has been logged.

@@ -1,4 +1,4 @@
-//! The cached locations. Each is revised at its first use after a change of the datanodes.
+//! The cache of container locations. Each location is revised at its first use after a change of the datanodes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,19 +29,19 @@ pub(super) struct Cache {
 pub(super) struct Entry {
     reported: Arc<Known>,
     reported_at: Instant,
-    /// Whether members may be omitted. The replicas of a replicated container may differ until it is closed, and clients count them
-    /// to find the length of an open file.
+    /// Whether stale and dead members may be omitted. They may not while a replicated container is not closed: its replicas may differ, and
+    /// clients count them to find the length of an open file.
     may_omit: bool,
-    /// What readers get, as of this version of the [`NodeTable`].
+    /// The location that readers get, as of `version` of the [`NodeTable`].
     revised: Arc<Known>,
     version: u64,
     is_degraded: bool,
     lacks_majority: bool,
-    /// Readers get no datanode for some replica index.
+    /// Whether readers get no datanode for some replica index.
     lacks_index: bool,
-    /// From then on, it is not used with `lacks_index` unless SCM has been asked.
+    /// From this time on, a location with `lacks_index` is not used until SCM has been asked again.
     pub recheck_at: Instant,
-    /// Its replicas may all be copies of one that is behind.
+    /// Whether all replicas may have been made from one that is behind.
     is_unverified: bool,
     /// The container's BCSID, if it is closed.
     final_bcsid: Option<u64>,
@@ -60,7 +60,7 @@ impl Entry {
         self.lacks_index = revised.ec_replication_config.is_some() && indexes.len() < required;
     }
 
-    /// Revises it if the datanodes have changed, and returns whether SCM must be asked before its use.
+    /// Revises the location if the datanodes have changed, and returns whether SCM must be asked before it is used.
     fn needs_recheck(&mut self, nodes: &NodeTable, now: Instant) -> bool {
         if self.version != nodes.version {
             self.revise(nodes);
@@ -92,7 +92,7 @@ impl Cache {
         Some(&entry.revised)
     }
 
-    /// Those of `containers` whose location may omit a reconstructed replica.
+    /// Returns the `containers` whose location may omit a reconstructed replica.
     pub fn due_for_recheck(&mut self, containers: &BTreeSet<i64>, now: Instant) -> Vec<i64> {
         let needs_recheck = |container: &i64| {
             self.entries.get_mut(container).is_some_and(|it| it.needs_recheck(&self.nodes, now))
@@ -109,7 +109,7 @@ impl Cache {
         }
     }
 
-    /// Has the locations with any of these datanodes fetched again, whether or not they are in use.
+    /// Marks the locations with any of these datanodes to be fetched again, whether or not they are in use.
     pub fn outdate(&mut self, datanodes: &BTreeSet<hdds_types::DatanodeId>) {
         if datanodes.is_empty() {
             return;
@@ -123,7 +123,7 @@ impl Cache {
 
     /// Whether the healthy replicas of a container may all have missed an acknowledged write.
     pub fn may_be_behind(&self, container: i64) -> bool {
-        // The datanodes are watched only from the first request on.
+        // The datanodes are watched only from the first request on, so their health may still be unknown.
         self.nodes.listed_at.is_none()
             || self.entries.get(&container).is_some_and(|it| it.lacks_majority || it.is_unverified)
     }
@@ -142,7 +142,7 @@ impl Cache {
         }
     }
 
-    /// Caches a location that was requested at `reported_at`, and returns it: with all its members if `is_complete`.
+    /// Caches a location that was requested at `reported_at`, and returns it. With `is_complete`, the result omits no member.
     pub fn insert(
         &mut self,
         container: ContainerWithPipeline,
@@ -187,7 +187,8 @@ pub(super) fn required_replicas(pipeline: &Pipeline) -> usize {
     coded.or(pipeline.factor).unwrap_or(1).unsigned_abs() as usize
 }
 
-/// Readers decode around a missing replica and never ask again, so such a location must not be cached beyond the reconstruction.
+/// Whether an erasure-coded location lacks a data replica. Readers decode around a missing replica and never ask again, so such a location
+/// is not cached: it would outlast the reconstruction.
 fn lacks_data_replicas(pipeline: &Pipeline) -> bool {
     let data = pipeline.ec_replication_config.as_ref().map_or(0, |ec| ec.data.unsigned_abs());
     (1..=data).any(|index| !pipeline.member_replica_indexes.contains(&index))

@@ -12,7 +12,7 @@ use hdds_types::DatanodeId;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Health {
     Healthy,
-    /// It does not respond to this OM, or has not registered with SCM.
+    /// The datanode does not respond to this OM, or has not registered with SCM.
     Suspect,
     StaleOrDead,
 }
@@ -24,7 +24,7 @@ pub(super) struct Listed {
     host: String,
     ports: Vec<Port>,
     is_stale_or_dead: bool,
-    /// SCM has replaced its replicas, and it may be stopped.
+    /// Whether the datanode is decommissioned or in maintenance. SCM has then replaced its replicas, and it may be stopped.
     is_out_of_service: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The replicas from which the length of an hsynced block may be taken.
+//! Chooses the replicas from which the length of an hsynced block may be taken.
 //!
-//! The OM does not know that length, so a replica that has missed an hsync would shorten the file without an error. SCM lists such
-//! replicas like all others, and omits those on dead datanodes.
+//! The OM does not know that length, so a replica that has missed an hsync would shorten the file without an error. SCM lists such replicas
+//! like all others, and omits the replicas on dead datanodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,13 +59,13 @@ impl Locations {
                     let omitted = open.split_off(at);
                     return visible.retain(|it| omitted.iter().all(|other| id(other) != id(it)));
                 }
-                // The recovery reports it.
+                // Any other error is reported when the recovery locates the block.
                 Err(_) => return,
             }
         }
     }
 
-    /// The last block of a key, if readers take its length from the replicas and these may be behind.
+    /// The last block of a key, if readers take its length from the replicas and the replicas may be behind.
     pub(crate) fn doubtful_block<'a>(&self, key: &'a mut KeyInfo) -> Option<&'a mut KeyLocation> {
         open_file::writer(key)?;
         let last = key.last_block_mut()?;
@@ -114,7 +114,8 @@ impl Locations {
             return Ok((found, true));
         }
         for_clients(pipeline);
-        // The location of an open container lists all its datanodes. No length is taken from an empty or erasure-coded one.
+        // The location of an open container lists all its datanodes. No length is taken from a container
+        // without replicas, or from an erasure-coded one.
         if info.state() == LifeCycleState::Open
             || pipeline.members.is_empty()
             || pipeline.ec_replication_config.is_some()
@@ -138,7 +139,7 @@ impl Locations {
                     replicas.iter().filter_map(|it| convert::datanode_id(&it.datanode_details));
                 let bcsid = info.sequence_id().cast_unsigned();
                 self.cache.lock().verify(info.container_id, bcsid, &Vec::from_iter(ids));
-                // They are equal, so no reader has to wait for a silent one.
+                // The remaining replicas are equal, so no reader has to wait for a silent datanode.
                 prefer(&mut replicas, is_healthy);
                 is_complete = true;
             }
@@ -146,7 +147,7 @@ impl Locations {
         // Java's client takes the length from the first replica that responds.
         replicas.sort_by_key(|it| std::cmp::Reverse((it.sequence_id, is_healthy(it))));
         if info.state() != LifeCycleState::Closed {
-            // The replicas that were made from one that is behind must not form a majority.
+            // Keep one replica per origin, so that the replicas that were made from one that is behind cannot form a majority.
             let mut origins = BTreeSet::new();
             replicas.retain(|it| origins.insert(it.place_of_birth.clone()));
         }
@@ -172,7 +173,7 @@ fn restrict(pipeline: &mut Pipeline, replicas: &[ScmContainerReplicaProto]) {
     set_members(pipeline, members);
 }
 
-/// For a replicated container, whose replica indexes are all 0.
+/// Replaces the members of a pipeline. Use it only for a replicated container, whose replica indexes are all 0.
 pub(crate) fn set_members(pipeline: &mut Pipeline, members: Vec<DatanodeDetailsProto>) {
     pipeline.members = members;
     pipeline.member_replica_indexes.truncate(pipeline.members.len());

@@ -1,7 +1,7 @@
 //! Keeps cached locations current in the background, so that no read depends on SCM because a datanode has failed.
 //!
-//! SCM lists the datanodes, with a request that Java's SCM serves too. It calls one stale only after minutes, so the OM also probes
-//! them. Both have a fixed cost per second: a larger cluster takes longer for a round.
+//! SCM lists the datanodes, with a request that Java's SCM serves too. SCM declares a datanode stale only after minutes, so the OM also
+//! probes the datanodes. Listing and probing have a fixed cost per second: a larger cluster takes longer for a round.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::cache::OUTDATED_MAX;
 use super::{Locations, nodes};
 use crate::blocks::BlockPool;
 
-/// The interval between two requests for the list of datanodes: at least, and per datanode.
+/// The minimum interval between two requests for the list of datanodes. In a large cluster, the interval grows with each datanode.
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const LIST_INTERVAL_PER_NODE: Duration = Duration::from_millis(10);
 /// The interval between two batches of probes, and their size.
@@ -80,7 +80,7 @@ impl Locations {
     pub(super) async fn refetch(&self, containers: &[i64], now: Instant) -> Result<(), ScmError> {
         let ids: Vec<_> = containers.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
         let found = self.scm.get_existing_containers_with_pipeline(ids).await?;
-        // An SCM that has just started knows fewer replicas than the cache.
+        // An SCM in safe mode has just started, and knows fewer replicas than the cache.
         if !self.scm.in_safe_mode().await? {
             let mut cache = self.cache.lock();
             for container in found.into_iter().filter(|it| !it.pipeline.members.is_empty()) {

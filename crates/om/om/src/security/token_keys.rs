@@ -12,7 +12,7 @@ use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// How long SCM's answer holds that it lacks a key. A restore of SCM can bring the key back.
+/// How long the OM remembers that SCM lacks a key. It then asks again, since a restore of SCM can bring the key back.
 const MISSING_TTL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

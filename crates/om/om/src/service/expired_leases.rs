@@ -16,7 +16,8 @@ use super::{Context, Stopped};
 use crate::synced_lengths::{CONCURRENT_FILES, SyncedLengths};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Clients renew after half of the soft limit, so their leases survive a pause of the OM up to the other half.
+/// After a longer pause of the OM, all leases are renewed. Clients renew after half of the soft limit, so
+/// their leases survive a pause only up to the other half.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Closes the files of HDFS clients that no longer renew their leases, until `stop` is cancelled.
@@ -59,7 +60,7 @@ pub async fn close_abandoned(
     }
 }
 
-/// Returns how many it has closed.
+/// Closes the files, and returns how many were closed.
 pub(super) async fn close(
     context: &Context,
     lengths: &SyncedLengths,

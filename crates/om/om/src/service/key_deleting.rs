@@ -22,9 +22,9 @@ use crate::history::Announced;
 /// The maximum number of keys per SCM request and log entry. Concurrent writes wait while the entry
 /// is applied.
 const KEYS_PER_REQUEST_MAX: usize = 1_000;
-/// The most blocks of snapshots that a round goes through to count the keys that they retain.
+/// The maximum number of blocks of snapshots that a round goes through to count the keys that snapshots retain.
 const COUNTED_BLOCKS_MAX: usize = 200_000;
-/// Longest pause after a request; it lasts as long as the request took, so that writers get their share.
+/// The longest pause after a request. A pause lasts as long as the request took, so that writers get their share of the log.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Purges deleted keys periodically on the leader, until `stop` is cancelled.

@@ -7,7 +7,7 @@ use ozone_daemon::tasks;
 
 use super::Stopped;
 
-/// Removes the entries of `known` that are not `wanted`, and returns the wanted keys that it lacks. It leaves room for those.
+/// Removes the entries of `known` that are not `wanted`, and returns the wanted keys that it lacks. The map gets the capacity for those keys.
 ///
 /// There can be 100,000 buckets, so the work is linear and runs on a blocking thread.
 pub(super) async fn reconcile<K, V>(

@@ -71,7 +71,7 @@ pub(crate) fn correct_by_scan(directory: &Path, recorded: Applied) -> Result<App
     if !(1..=BATCH_ENTRIES_MAX).contains(&index.saturating_sub(recorded.index)) {
         return Ok(recorded);
     }
-    // A term begins with a configuration entry, and Java's snapshot records no position before the last of those.
+    // Keep the recorded term. A term begins with a configuration entry, and Java's snapshot records no position before the last such entry.
     let applied = Applied { index, ..recorded };
     record(directory, recorded, applied)?;
     Ok(applied)
@@ -82,7 +82,7 @@ fn dry_run(cache: &TableCache, at: At, log_data: &[u8]) -> anyhow::Result<()> {
     let (request, agreed) = served(log_data).map_err(anyhow::Error::msg)?;
     let agreed = agreed.unwrap_or_else(|| agreed_with_java(Default::default()));
     for change in command::apply(request, at, Namespace::new(cache, &agreed))?.changes {
-        // An open key is inserted without a lookup.
+        // Read each changed row as well, since an open key is inserted without a lookup.
         cache.store().get(tables::ALL[change.slot], &change.key)?;
     }
     Ok(())
@@ -127,7 +127,7 @@ struct Key {
     update_id: Option<u64>,
 }
 
-/// Likewise, a `RepeatedKeyInfo`.
+/// A `RepeatedKeyInfo` without the fields that are slow to decode.
 #[derive(Message)]
 struct Keys {
     #[prost(message, repeated, tag = "1")]

@@ -1,4 +1,4 @@
-//! The restore for Ozone Managers that cannot plan one, as during an upgrade: the client lists all names.
+//! Restores from a snapshot through Ozone Managers that cannot plan a restore, as during an upgrade. The client lists all names itself.
 
 use om_proto::snapshot::{DIRECTORY, RESTORE_NAMES_MAX, relative_path};
 use om_proto::{BucketLayoutProto, Status};

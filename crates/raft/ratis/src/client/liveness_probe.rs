@@ -18,11 +18,11 @@ pub(super) fn address(peer: &RaftPeerProto) -> &str {
     if peer.client_address.is_empty() { &peer.address } else { &peer.client_address }
 }
 
-/// The members that took no connection.
+/// The ids of the members that accepted no connection.
 #[derive(Default)]
 pub(super) struct Unreachable {
     pub all: Vec<Bytes>,
-    /// Those that did not even refuse it.
+    /// The members among `all` whose connection timed out.
     pub silent: Vec<Bytes>,
 }
 

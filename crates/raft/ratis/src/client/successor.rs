@@ -1,7 +1,8 @@
 //! Finds the successor of a leader that has stopped responding without closing its connections.
 //!
-//! The other members get a watch for index 0, which only a leader serves. The client keeps waiting for the old leader meanwhile, so
-//! one that is only busy gets no request twice. The replies also show if the leader is silent because the group has failed on the others.
+//! The other members get a watch for index 0, which only a leader serves. The client keeps waiting for the old leader
+//! meanwhile, so a leader that is only busy gets no request twice. The replies also show whether the leader is silent
+//! because the group has failed on the other members.
 
 use std::time::Duration;
 

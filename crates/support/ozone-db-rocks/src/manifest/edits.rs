@@ -7,7 +7,7 @@ use crc_fast::CrcAlgorithm;
 use super::SECTOR_BYTES;
 
 const BLOCK_BYTES: usize = 32 << 10;
-/// A checksum of four bytes, a length of two, and the kind of the fragment.
+/// The size of a fragment's header: a checksum of four bytes, a length of two, and the kind of the fragment.
 const HEADER_BYTES: usize = 7;
 const CHECKSUM_SHIFT: u32 = 0xa282_ead8;
 const BLANK: u8 = 0;
@@ -38,7 +38,7 @@ const END_OF_FILE: u64 = 1;
 pub(super) struct Edits {
     /// The numbers of all SST files that were ever added.
     pub tables: BTreeSet<u64>,
-    /// Those that were not deleted since, each with its column family.
+    /// The SST files that were not deleted since, each with its column family.
     pub live_tables: BTreeMap<u64, u64>,
     /// Write-ahead logs with lower numbers are obsolete.
     pub oldest_log: u64,
@@ -87,7 +87,7 @@ impl Edits {
     }
 }
 
-/// Where the first invalid fragment has zeros up to the end of a sector, or in place of its header. Other damage gives `None`.
+/// The offset from which the first invalid fragment has zeros up to the end of a sector, or in place of its header. Other damage gives `None`.
 pub(super) fn start_of_gap(manifest: &[u8]) -> Option<usize> {
     let invalid = fragments(manifest).find(|it| it.kind == BLANK || !it.has_its_checksum())?;
     let sector_end = |at: usize| (at + 1).next_multiple_of(SECTOR_BYTES).min(manifest.len());
@@ -101,7 +101,7 @@ pub(super) fn start_of_gap(manifest: &[u8]) -> Option<usize> {
 struct Fragment<'a> {
     offset: usize,
     kind: u8,
-    /// With the header.
+    /// The fragment's bytes, including the header.
     bytes: &'a [u8],
 }
 
@@ -114,7 +114,7 @@ impl Fragment<'_> {
     }
 }
 
-/// Those that are not cut short.
+/// The fragments of a manifest, except those that are cut short.
 fn fragments(manifest: &[u8]) -> impl Iterator<Item = Fragment<'_>> {
     manifest.chunks(BLOCK_BYTES).enumerate().flat_map(|(number, mut block)| {
         let end = number * BLOCK_BYTES + block.len();
@@ -146,7 +146,8 @@ impl Fields<'_> {
         self.0.split_off(..length).map(drop)
     }
 
-    /// Returns its number. The other fields are its level, its size, and its bounds of keys and of sequence numbers.
+    /// Reads the record of a new file, and returns the file's number. The other fields are its level, its
+    /// size, and its bounds of keys and of sequence numbers.
     fn new_file(&mut self) -> Option<u64> {
         let (_level, number, _size) = (self.number()?, self.number()?, self.number()?);
         self.skip_bytes()?;

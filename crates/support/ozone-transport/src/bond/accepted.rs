@@ -1,4 +1,4 @@
-//! The server's end: it tells subflows from other connections, and passes them to the connection that they name.
+//! The server's end of a bond. It tells subflows from other connections, and passes each to the connection that it names.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
@@ -63,16 +63,16 @@ fn ends(info: &TcpConnectInfo) -> Option<Ends> {
 /// subflow itself, it ends without a byte.
 #[derive(Debug)]
 pub struct Accepted<S> {
-    /// `None` once it has turned out to be a subflow.
+    /// The stream; `None` once the connection has turned out to be a subflow.
     bond: Option<Bond<S>>,
     port: Arc<Port<S>>,
     info: TcpConnectInfo,
-    /// What was read to identify it.
+    /// The bytes that were read to identify the connection, and that the server has yet to receive.
     unread: Vec<u8>,
     is_identified: bool,
     opening: Opening,
     joining: mpsc::Receiver<Joining<S>>,
-    /// By index, until all are there.
+    /// The subflows that have joined, by index, until all are there.
     joined: BTreeMap<u8, S>,
 }
 
@@ -95,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> Accepted<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Without a connection that waits for it, the subflow is closed.
+    /// Passes this subflow to the connection that its hello names. If no such connection waits for it, the subflow is closed.
     fn pass_on(&mut self, hello: Hello) {
         if let Some((bond, (server, client))) = self.bond.take().zip(ends(&self.info))
             && client.ip() == hello.client.ip()

@@ -1,4 +1,4 @@
-//! The client's end: it opens subflows once a connection carries bulk data over a long link.
+//! The client's end of a bond. It opens subflows once a connection carries bulk data over a long link.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -21,12 +21,12 @@ use crate::dial::Tcp;
 /// Below this round trip, one connection carries more than 6 Gbit/s.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(4);
 const SAMPLE_BYTES: u64 = 1 << 20;
-/// A connection that moves a sample faster is not limited by its window, and a slower one has no bulk data.
+/// The durations of a sample that suggest a connection limited by its window. A faster connection is not limited, and a slower one has no bulk data.
 const LIMITED_SAMPLE: Range<Duration> = Duration::from_millis(1)..Duration::from_secs(2);
 /// How often the round trip of a busy connection is measured, which takes a handshake.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A connection that widens itself.
+/// An outgoing connection that opens subflows when they would help.
 pub(crate) struct Dialed {
     bond: Bond<TcpStream>,
     tcp: Tcp,
@@ -42,12 +42,12 @@ enum State {
         next_probe: Instant,
     },
     Widening(AbortOnDropHandle<Outcome>),
-    /// It has subflows, or will get none.
+    /// The connection has subflows, or will get none.
     Settled,
 }
 
 enum Outcome {
-    /// With the offset from the server's header.
+    /// The subflows, and the offset from the server's header.
     Joined(Vec<TcpStream>, u64),
     /// The link is short, or a subflow failed to connect.
     NotNow,
@@ -120,7 +120,8 @@ impl Dialed {
     }
 }
 
-/// `None` if a handshake is quick. The first goes alone, since that is the common case; one slow handshake proves little.
+/// Connects the subflows; `None` if any handshake is quick, which shows a short link. The first connects alone, since a short link is the
+/// common case. One slow handshake proves little, so all are measured.
 async fn connect_all(
     tcp: Tcp,
     server: SocketAddr,
@@ -136,7 +137,8 @@ async fn connect_all(
     Ok([Some(first)].into_iter().chain(others).collect())
 }
 
-/// It has no timeout: the server switches with the last hello, but sends its header only with its next bytes.
+/// Sends the hellos and reads the server's header. There is no timeout: the server switches with the last
+/// hello, but sends its header only with its next bytes.
 async fn join(
     mut subflows: Vec<TcpStream>,
     client: SocketAddr,

@@ -4,11 +4,12 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use super::MAGIC;
 
-/// These include the client's random number of TLS, or else its first request with its block token.
+/// The length of an [`Opening`]. It covers the client's random number of TLS, or else its first request with its block token.
 const OPENING_BYTES: usize = 1024;
 pub(super) const HELLO_BYTES: usize = MAGIC.len() + 16 + 2 + 1 + OPENING_BYTES;
 
-/// The first bytes that the client has sent on a connection. Another process of its machine knows the address, but cannot guess these.
+/// The first bytes that the client has sent on a connection. They prove that a subflow belongs to it: another process on the client's
+/// machine knows the address, but cannot guess these bytes.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Opening(Vec<u8>);
 

@@ -31,17 +31,17 @@ pub use self::accepted::Accepted;
 pub(crate) use self::accepted::Port;
 pub(crate) use self::dialed::Dialed;
 
-/// Begins hellos and headers. Neither TLS nor a protocol of these ports begins like that.
+/// The first bytes of hellos and headers. Neither TLS nor a protocol of these ports begins like that.
 const MAGIC: [u8; 8] = *b"OZBOND/1";
-/// Together they hold more than the window of a reader or a writer.
+/// The number of subflows. Together they hold more than the window of a reader or a writer.
 const SUBFLOWS: usize = 8;
 /// A subflow carries this much of the stream before the next one takes over, so a series of small messages stays on one.
 const STRIPE_BYTES: u64 = 64 << 10;
 const SLICES_MAX: usize = 64;
-/// The keepalive of all connections once the peer has closed one of them.
+/// The keepalive interval of all connections of a bond once the peer has closed one of them.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// [`MAGIC`], and how many bytes the first connection has carried in this direction. It counts as the beginning of stripe 0.
+/// [`MAGIC`], and how many bytes the first connection has carried in this direction. The header counts as the beginning of stripe 0.
 type Header = [u8; 16];
 const HEADER_BYTES: u64 = size_of::<Header>() as u64;
 
@@ -58,7 +58,7 @@ fn switch_of(header: &Header) -> io::Result<u64> {
     offset.map(u64::from_be_bytes).ok_or_else(malformed)
 }
 
-/// The subflow that has a byte of the stripes, and how many bytes are left of that stripe.
+/// The subflow that carries the byte at `offset` of the stripes, and how many bytes are left of that stripe.
 fn place(offset: u64) -> (usize, u64) {
     ((offset / STRIPE_BYTES % SUBFLOWS as u64) as usize, STRIPE_BYTES - offset % STRIPE_BYTES)
 }
@@ -90,7 +90,7 @@ struct Stripes<S> {
     subflows: Vec<Subflow<S>>,
     own_header: Header,
     peer_header: Header,
-    /// Where the peer has left the first connection, once its header is complete.
+    /// The offset at which the peer has left the first connection; known once its header is complete.
     switch_at: Option<u64>,
     /// The bytes that the subflows have carried, with the headers.
     sent: u64,
@@ -138,15 +138,16 @@ impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> Bond<S> {
             Some(offset) if offset > self.received => None,
             _ => Some(place(stripes.received).0),
         };
-        // The peer may have dropped the connection whose bytes are due without notice, as after a timeout on a silent link. Nothing is
-        // written to that one, so only a probe brings its reset. The end of another proves nothing: it can overtake the last bytes.
+        // The peer may have dropped the connection whose bytes are due without notice, as after a timeout on a silent link.
+        // Nothing is written to that connection, so only a keepalive probe brings its reset. The end of another connection
+        // proves nothing, since it can overtake the last bytes.
         if stripes.poll_others(cx, due)?.is_ready()
             && !std::mem::replace(&mut stripes.is_probing, true)
         {
             let probes =
                 TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL);
             for stream in stripes.subflows.iter().map(|it| &it.stream).chain([&self.first]) {
-                // It fails only for a connection that has ended.
+                // The call fails only for a connection that has ended.
                 let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
             }
         }

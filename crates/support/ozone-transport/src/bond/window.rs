@@ -8,11 +8,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 use libc::{SO_RCVLOWAT, SOL_SOCKET, c_int, socklen_t};
 
-/// A subflow's share of the window of a reader or a writer. It is a limit: only unread data take memory.
+/// A subflow's share of the window of a reader or a writer. This is only a limit: just the unread data take memory.
 pub(super) const WINDOW_BYTES: c_int = 2 << 20;
 
-/// A raised low-water mark makes the kernel enlarge the buffer, which stays when the mark is lowered again. `SO_RCVBUF` would end the
-/// automatic tuning, and is capped at about 200 KB without privileges.
+/// Enlarges the receive buffer. A raised low-water mark makes the kernel enlarge the buffer, which stays large when the mark is lowered
+/// again. `SO_RCVBUF` would end the automatic tuning, and is capped at about 200 KB without privileges.
 pub(super) fn enlarge(subflow: impl AsFd) -> io::Result<()> {
     set_low_water_mark(subflow.as_fd(), WINDOW_BYTES)?;
     set_low_water_mark(subflow.as_fd(), 1)

@@ -42,7 +42,8 @@ pub(super) async fn follow_downgrades(
     }
 }
 
-/// Lowers the level for a node that joins, unless buckets or users need it. Java Ozone and older releases do not state their `release`.
+/// Lowers the level for a node that joins, unless buckets or users need the current level. `release` is `None` for Java Ozone and older
+/// releases, which do not state it.
 pub(crate) async fn admit(
     membership: &Membership,
     node: &str,
@@ -61,7 +62,7 @@ pub(crate) async fn admit(
     Ok(())
 }
 
-/// The next review holds the level if `node` is an older member then, and otherwise raises it again.
+/// Lowers the level for `node`. The next review holds it there if `node` is an older member by then, and otherwise raises it again.
 fn lower_for(membership: &Membership, node: &str, level: FeatureLevel) {
     let raft = &membership.raft;
     let (term, current) = (raft.term(), raft.levels.current());

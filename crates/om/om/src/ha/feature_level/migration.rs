@@ -1,6 +1,6 @@
 //! The feature level of a database without the row: a new one, or one that Java Ozone or an older release wrote last.
 //!
-//! It is estimated as those releases do it, from the last report of each member. The first applied entry ends that.
+//! The level is estimated as older releases do it, from the last report of each member. The estimate applies until the first entry is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -51,7 +51,7 @@ impl Estimate {
         self.others.iter().map(of).fold(FeatureLevel::CURRENT, Ord::min)
     }
 
-    /// Fills the gaps with the lowest levels that other members have `recorded`.
+    /// For the members without a report, adopts the lowest level that other members have `recorded` for them.
     pub fn adopt(&mut self, recorded: &BTreeMap<String, Levels>) {
         for node in &self.others {
             if let Some(level) = recorded.values().filter_map(|it| it.get(node)).min() {

@@ -22,7 +22,7 @@ use crate::ha::members;
 use crate::raft_handle::RaftHandle;
 
 const PATH: &str = "/featureLevel";
-/// The page with a level that each other member is known to apply, for members without the row.
+/// The page that lists a level that each other member is known to apply. Members without the row read it.
 const REPORTS_PATH: &str = "/featureLevel/reports";
 /// The response header with the highest level of the member's release, whatever it reports. Releases up to
 /// [`FeatureLevel::OBJECT_MODEL`] lack it.
@@ -50,7 +50,7 @@ pub(crate) fn routes(raft: Arc<RaftHandle>) -> Router {
     Router::new().route(PATH, get(page)).route(REPORTS_PATH, get(reports))
 }
 
-/// The reports of the `nodes` that respond. One that rejects the request and may run Java Ozone has `None`.
+/// The reports of the `nodes` that respond. A node that rejects the request and may run Java Ozone has `None`.
 pub(super) async fn reports(
     membership: &Membership,
     nodes: &BTreeSet<String>,
@@ -58,7 +58,7 @@ pub(super) async fn reports(
     reports_within(membership, nodes, RESPONSE_TIMEOUT).await
 }
 
-/// As [`reports`], of those that respond within `timeout`.
+/// As [`reports`], but only of the nodes that respond within `timeout`.
 pub(super) async fn reports_within(
     membership: &Membership,
     nodes: &BTreeSet<String>,
@@ -124,11 +124,12 @@ async fn ask(pages: PageClient, address: String) -> Option<Option<Report>> {
         StatusCode::OK => {}
         StatusCode::NOT_FOUND => return Some(Some(Report::JAVA)),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            // Ozonide rejects a request during a key rotation, or with an outdated keytab. Its probes need no authentication.
+            // Ozonide also rejects requests, during a key rotation or with an outdated keytab. Its readiness probe, which needs no
+            // authentication, tells it from Java Ozone.
             let is_ozonide = Readiness::fetch(&pages, &address, RESPONSE_TIMEOUT).await.is_some();
             return (!is_ozonide).then_some(None);
         }
-        // A proxy responds in the place of a dead member.
+        // Any other status may come from a proxy that responds in place of a dead member.
         _ => return None,
     }
     let level = |text: &[u8]| {

@@ -35,7 +35,8 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
             let reports = review(&membership, probe::RESPONSE_TIMEOUT).await;
             last.extend(reports.clone());
             let (level, mut behind) = (levels.current().level, raft.other_members());
-            // A single OM has no member to inform, and Java Ozone is spared an entry that no client has asked for.
+            // Replicate a pending change, except on a single OM, which has no member to inform, and at the base level, where Java Ozone is
+            // spared an entry that no client has asked for.
             if !behind.is_empty()
                 && levels.row().map_or(level, |row| row.level.max(level)) > FeatureLevel::BASE
                 && levels.pending(levels.row()).is_some()
@@ -44,7 +45,7 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
                 tracing::debug!(error = error.message, "failed to replicate the feature level");
             }
             let is_low = level < FeatureLevel::CURRENT;
-            // The last report of a member that is down may precede the finalization.
+            // Use only fresh reports, since the last report of a member that is down may precede the finalization.
             let accepted = reports.values().map(|it| it.accepted);
             let is_held = accepted.fold(levels.accepted(), Ord::min) < FeatureLevel::CURRENT;
             behind.retain(|node| last.get(node).is_none_or(Report::is_older));
@@ -70,14 +71,15 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
 /// Lets a leader determine the level before it serves a request.
 pub(crate) async fn settle(membership: &Membership) {
     let levels = &membership.raft.levels;
-    // An older leader has written the level, and is probably the member that does not respond. Its report could only raise it.
+    // Wait only briefly if an older leader has written the level. That leader is probably the member that does not respond, and its report
+    // could only raise the level.
     let follows_older = levels.row().is_some_and(|row| !row.is_decided());
     let timeout = if follows_older { FAILOVER_WAIT } else { probe::RESPONSE_TIMEOUT };
     let may_rise = || {
         let current = levels.current();
         current.level < FeatureLevel::CURRENT && !current.decision.is_held
     };
-    // A new group may elect its leader just before the last member opens its web port.
+    // Review twice, since a new group may elect its leader just before the last member opens its web port.
     let first = async || {
         for pause in [Duration::ZERO, UPGRADE_INTERVAL] {
             if may_rise() {
@@ -92,7 +94,7 @@ pub(crate) async fn settle(membership: &Membership) {
     }
 }
 
-/// Asks the other members, acts on their reports, and returns them.
+/// Asks the other members for their reports, acts on the reports, and returns them.
 async fn review(membership: &Membership, timeout: Duration) -> Reports {
     let (raft, levels) = (&membership.raft, &membership.raft.levels);
     if levels.row().is_some_and(|row| row.level == FeatureLevel::CURRENT) {
@@ -149,7 +151,8 @@ async fn estimate(
     estimate.adopt(&recorded);
 }
 
-/// Keeps the rollback open while an older leader, which cannot hold the level for this release, writes the log.
+/// Holds the level on this member while another runs an older release. That keeps a rollback possible under an older leader, which cannot
+/// hold the level for this release.
 async fn hold_beside_older(membership: &Membership, reports: &Reports) -> anyhow::Result<()> {
     let levels = &membership.raft.levels;
     let lowest = reports.values().filter(|it| it.is_older()).map(|it| it.accepted).min();
@@ -161,7 +164,7 @@ async fn hold_beside_older(membership: &Membership, reports: &Reports) -> anyhow
     Ok(())
 }
 
-/// Logs an entry that has no effect but its stamp.
+/// Logs an entry whose only effect is to replicate the feature level that it is stamped with.
 pub(super) async fn replicate(membership: &Membership) -> Result<(), RpcError> {
     let echo = EchoRpcRequest { read_only: Some(false), ..EchoRpcRequest::default() };
     let request = OmRequest {

@@ -2,17 +2,17 @@
 
 use om_core::{FeatureLevel, GroupLevel};
 
-/// What a member can apply.
+/// The feature levels that a member reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Report {
-    /// The level up to which it lets the group rise.
+    /// The level up to which the member lets the group rise.
     pub accepted: FeatureLevel,
-    /// The highest level of its release.
+    /// The highest level of the member's release.
     pub release: FeatureLevel,
 }
 
 impl Report {
-    /// Java Ozone, and the releases that have no levels.
+    /// The report that stands for Java Ozone, and for the releases that have no levels.
     pub const JAVA: Self = Self { accepted: FeatureLevel::BASE, release: FeatureLevel::BASE };
 
     pub fn is_older(&self) -> bool {
@@ -27,7 +27,8 @@ pub(super) fn next(current: GroupLevel, reports: &[Option<Report>]) -> (FeatureL
     }
     let accepted = reports.iter().map(|it| it.map_or(current.level, |it| it.accepted));
     let level = accepted.fold(FeatureLevel::CURRENT, Ord::min).max(current.level);
-    // The row takes over the holds of the members only once. Later, such a member has merely not applied the finalization yet.
+    // The row adopts the holds of upgraded members only at its first decision. Later, a member with a
+    // hold has merely not applied the finalization yet.
     let holds = |it: &Report| it.accepted <= level && (it.is_older() || !current.is_decided());
     (level, level < FeatureLevel::CURRENT && reports.iter().flatten().any(holds))
 }

@@ -22,9 +22,9 @@ use super::converter::{Conversion, Converter, Failed, KEYS_MAX};
 use super::turn::{JobPace, Turn};
 use crate::service::Stopped;
 
-/// Merges beyond this many tasks wait for a later commit.
+/// With this many tasks running, no merge is started; a later commit offers it again.
 const TASKS_MAX: usize = 10_000;
-/// How long one attempt of a request waits for its tasks. They go on without it.
+/// How long one attempt of a request waits for its tasks. The tasks keep running after that.
 const ATTEMPT_TIME: Duration = Duration::from_secs(10);
 
 /// Resolves to the error of a task, if it has one.
@@ -32,7 +32,7 @@ type Outcome = Shared<oneshot::Receiver<Option<OmError>>>;
 
 pub(crate) struct Replacer {
     converter: Arc<Converter>,
-    /// Not those of the conversions, which may take hours for one key.
+    /// The permits of these tasks. They are separate from those of the conversions, which may take hours for one key.
     permits: Semaphore,
     running: Mutex<HashMap<Task, Outcome>>,
     stop: CancellationToken,
@@ -55,10 +55,12 @@ impl Replacer {
         }
     }
 
-    /// Passes if a prepared change can be logged, and returns the task for [`Self::trim`].
+    /// Replaces the blocks that are in the way of a prepared change. If there are none, the change can be logged, and this returns the task
+    /// for [`Self::trim`], if any.
     ///
     /// # Errors
-    /// ATOMIC_WRITE_CONFLICT: blocks were replaced for it, or still are, and its client is to send it again. Or that has failed.
+    /// ATOMIC_WRITE_CONFLICT: blocks were or still are being replaced, and the client must send the change
+    /// again. Any other status: the replacement has failed.
     pub async fn make_way(self: &Arc<Self>, change: &Change) -> Result<Option<Task>, OmError> {
         let tables = &self.converter.context.tables;
         let due = tables.look(|ns| Task::before(change, ns)).map_err(Failure::into_error)?;
@@ -75,8 +77,8 @@ impl Replacer {
         Err(OmError::new(Status::AtomicWriteConflict, message))
     }
 
-    /// Frees what an applied truncate has cut from a block. Its client waits, because an append would get in the way. It succeeds
-    /// anyway, as it must in a cluster that is full.
+    /// Frees what an applied truncate has cut from a block. The truncate's client waits for that, because an append would get in the way.
+    /// The truncate succeeds even if the trim fails, as it must in a full cluster.
     pub async fn trim(self: &Arc<Self>, task: Task) {
         if self.converter.context.may_work() {
             drop(tokio::time::timeout(ATTEMPT_TIME, self.start(task)).await);
@@ -119,7 +121,7 @@ impl Replacer {
             let conversion = Conversion { bucket, target, job: 0, pace };
             let mut turn = Turn::new(&self.permits, &conversion.pace);
             turn.wait(u64::MAX).await;
-            // The file may have grown while it waited.
+            // Plan the run again, since the file may have grown while the task waited for its turn.
             let run = self.next_run(task)?.filter(|it| it.target == target);
             let Some(run) = run.filter(|_| context.raft.accepts_writes()) else { return Ok(()) };
             let step = |slot, blocks| run.step(slot, blocks);
