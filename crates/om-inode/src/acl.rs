@@ -8,11 +8,11 @@ use thiserror::Error;
 use crate::acl_edit::Kind;
 use crate::{Access, AclEdit, Permission, STICKY};
 
-/// In the access ACL, and in the default ACL.
+/// The maximum number of entries in the access ACL, and also in the default ACL.
 const ENTRIES_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 256;
 
-/// Whom an entry is for, in the order of an ACL and of Hadoop's `AclEntryType`.
+/// The kind of grantee of an entry, in the order of an ACL and of Hadoop's `AclEntryType`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Class {
@@ -23,9 +23,9 @@ pub enum Class {
 }
 
 impl Class {
-    /// By their numbers.
+    /// All classes, indexed by their numbers.
     pub const ALL: [Self; 4] = [Self::User, Self::Group, Self::Mask, Self::Other];
-    /// Every ACL has an entry without a name for these.
+    /// The classes for which every ACL has an unnamed entry.
     const REQUIRED: [Self; 3] = [Self::User, Self::Group, Self::Other];
 
     fn name(self) -> &'static str {
@@ -33,16 +33,16 @@ impl Class {
     }
 }
 
-/// Such as `default:user:bob:r-x`.
+/// One entry of an ACL, such as `default:user:bob:r-x`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AclEntry<'a> {
-    /// It is for new children, and grants nothing itself.
+    /// Whether the entry belongs to the default ACL, which new children inherit and which grants nothing itself.
     pub is_default: bool,
-    /// Whom it is for.
+    /// The kind of grantee.
     pub class: Class,
-    /// Empty for the owner, the inode's group, the mask and the others.
+    /// The named user or group; empty for the owner, the inode's group, the mask and the others.
     pub name: &'a str,
-    /// Before the mask.
+    /// The access that the entry grants, before the mask is applied.
     pub access: Access,
 }
 
@@ -96,7 +96,7 @@ fn digits(has_mask: bool) -> [((Class, &'static str), u32); 3] {
     ]
 }
 
-/// All entries of an inode, with those that its mode shows.
+/// All ACL entries of an inode, including the three that its mode represents.
 #[derive(Default)]
 pub(crate) struct Acl<'a> {
     access: Scope<'a>,
@@ -104,7 +104,7 @@ pub(crate) struct Acl<'a> {
 }
 
 impl<'a> Acl<'a> {
-    /// Returns whether the entry is new.
+    /// Adds or replaces an entry, and returns whether it is new.
     fn insert(&mut self, entry: AclEntry<'a>) -> bool {
         let scope = if entry.is_default { &mut self.default } else { &mut self.access };
         scope.insert((entry.class, entry.name), entry.access).is_none()
@@ -167,7 +167,7 @@ impl<'a> Acl<'a> {
     }
 }
 
-/// Edits one scope. The required entries that it then lacks are taken from `fallback`.
+/// Edits the access ACL or the default ACL. Required entries that are missing afterwards are taken from `fallback`.
 fn edit_scope<'a>(
     scope: &mut Scope<'a>,
     kind: Kind,

@@ -1,11 +1,11 @@
-//! The owner, group, mode and ACL of an inode. Each level of a checked path is parsed here, so nothing allocates on that way.
+//! The owner, group, mode and ACL of an inode. A permission check parses them for each component of a path, so parsing and checking do not allocate.
 
 use std::fmt;
 
 use crate::acl::{Acl, AclEntry, Class};
 use crate::{Creation, Umask};
 
-/// In such a directory, only its owner and that of an entry may delete or rename the entry.
+/// The sticky bit. In a directory that has it, only the owner of the directory or of an entry may delete or rename that entry.
 pub const STICKY: u32 = 0o1000;
 
 /// A set of the bits `rwx`.
@@ -21,7 +21,7 @@ impl Access {
     pub const ALL: Self = Self(7);
     const SYMBOLS: [&str; 8] = ["---", "--x", "-w-", "-wx", "r--", "r-x", "rw-", "rwx"];
 
-    /// From the lowest three bits.
+    /// Takes the lowest three bits.
     pub fn from_bits(bits: u32) -> Self {
         Self(bits & 7)
     }
@@ -49,14 +49,14 @@ impl Access {
     }
 }
 
-/// Stored as `MODE;GROUP;ACL;OWNER`.
+/// The permission of an inode, stored as `MODE;GROUP;ACL;OWNER`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Permission<'a> {
-    /// With an access ACL, the group's bits are its mask.
+    /// The permission bits and the sticky bit. If the inode has an access ACL, the group's bits are the ACL's mask.
     pub mode: u32,
-    /// The short name of a user.
+    /// The short name of the owner.
     pub owner: &'a str,
-    /// It has no semicolon.
+    /// The name of the group, which cannot contain a semicolon.
     pub group: &'a str,
     /// The entries that the mode does not show, in their order and separated by commas.
     pub acl: &'a str,
@@ -73,7 +73,7 @@ impl<'a> Permission<'a> {
         parse().unwrap_or_default()
     }
 
-    /// Whether a stored form has a usual mode of directories with all three execute bits, and no ACL. This is faster than parsing it.
+    /// A fast check without parsing: whether a stored form has a common directory mode with all three execute bits, and no ACL.
     pub fn lets_all_execute(text: &str) -> bool {
         let mut fields = text.as_bytes().splitn(4, |byte| *byte == b';');
         let has_bits =
@@ -86,13 +86,13 @@ impl<'a> Permission<'a> {
         self.acl.split_terminator(',').filter_map(AclEntry::parse)
     }
 
-    /// Whether it has the sticky bit.
+    /// Whether the mode has the sticky bit.
     pub fn is_sticky(&self) -> bool {
         self.mode & STICKY != 0
     }
 
     /// Whether a user has this access. The first class that matches decides: the owner, a named user, the groups, the others.
-    /// `is_member` returns `None` if the user's groups are unknown, and then grants only what both answers would.
+    /// `is_member` returns `None` if the user's groups are unknown, and the access is then granted only if members and non-members both have it.
     pub fn allows(
         &self,
         user: &str,
@@ -130,7 +130,7 @@ impl<'a> Permission<'a> {
         as_other && !is_excluded
     }
 
-    /// The stored form for what `owner` creates in this directory.
+    /// Returns the stored permission of a file or directory that `owner` creates in this directory.
     pub fn of_child(&self, owner: &str, creation: Creation, is_directory: bool) -> String {
         let plain = Permission { mode: creation.mode & 0o1777, owner, group: self.group, acl: "" };
         let mode = creation.unmasked_mode.unwrap_or(creation.mode);
@@ -158,12 +158,12 @@ impl fmt::Display for Permission<'_> {
 }
 
 impl Creation {
-    /// For clients that send no mode: that of the umask 022.
+    /// The mode for clients that send none, which results from the umask 022.
     pub fn standard(is_directory: bool) -> Self {
         Umask::default().creation(is_directory)
     }
 
-    /// For the missing parents, which their owner must be able to create entries in.
+    /// The mode for missing parent directories. It adds `u+wx`, since their owner must be able to create entries in them.
     #[must_use]
     pub fn of_parents(self) -> Self {
         Self { mode: self.mode & 0o777 | 0o300, ..self }

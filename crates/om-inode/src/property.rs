@@ -1,4 +1,4 @@
-//! The metadata in which the attributes of an inode are stored. Only the Ozone Manager writes them; a bucket has those of its root.
+//! The metadata in which the attributes of an inode are stored. Only the Ozone Manager writes them. A bucket stores those of its root directory.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -6,13 +6,13 @@ use prost::Message;
 
 use crate::{Quota, Xattrs};
 
-/// What all these names begin with. The names of S3's user metadata have no capitals.
+/// The prefix of all these names. It cannot collide with S3's user metadata, whose names have no capital letters.
 pub const PREFIX: &str = "Inode.";
 /// A [`crate::Permission`].
 pub const PERMISSION: &str = "Inode.permission";
 /// [`Xattrs`], in base64.
 pub const XATTRS: &str = "Inode.xattrs";
-/// Milliseconds since 1970, if a client has set it.
+/// The access time in milliseconds since 1970, if a client has set it.
 pub const ACCESS_TIME: &str = "Inode.accessTime";
 /// On a directory: a [`Quota`].
 pub const QUOTA: &str = "Inode.quota";
@@ -24,11 +24,11 @@ pub const TRUNCATED: &str = "Inode.truncated";
 pub const GROWTH: &str = "Inode.growth";
 /// In a request that creates a file or directory, and on its open key: the client's [`crate::Umask`].
 pub const UMASK: &str = "Inode.umask";
-/// On an open key, below feature level 6: it gets the permission of the file that it replaces, with the owner.
+/// On an open key, below feature level 6: marks that the key gets the permission and the owner of the file that it replaces.
 pub const KEEPS_PERMISSION: &str = "Inode.keepsPermission";
-/// On a bucket that enforces permissions.
+/// Marks a bucket that enforces permissions.
 pub const ENFORCED: &str = "Inode.enforced";
-/// On a bucket in which a directory has had a quota.
+/// Marks a bucket in which a directory has had a quota.
 pub const HAS_QUOTAS: &str = "Inode.hasQuotas";
 
 /// Whether metadata of this name is an attribute of an inode.
@@ -36,19 +36,19 @@ pub fn is_reserved(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// A time in which a file has only been appended to, stored as `SINCE;START`. Two keys with the same growth have the same bytes as far as
-/// both reach, whichever blocks hold them.
+/// A period in which a file has only been appended to, stored as `SINCE;START`. Two keys with the same growth have the same bytes up to the
+/// length of the shorter one, whichever blocks hold them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Growth {
-    /// The log index of its first append.
+    /// The log index of the first append of the period.
     pub since: u64,
     /// The offset from which the file's blocks may be merged.
     pub start: u64,
 }
 
 impl Growth {
-    /// See the fields.
+    /// A growth that began at the log index `since`, and whose blocks may be merged from the offset `start`.
     pub fn new(since: u64, start: u64) -> Self {
         Self { since, start }
     }
@@ -68,7 +68,8 @@ impl Growth {
 impl Quota {
     /// Reads the stored form, `NAMES;BYTES`. No limit is `None`.
     pub fn parse(text: &str) -> Self {
-        let mut limits = text.split(';').map(|it| it.parse().ok().filter(|limit| *limit >= 0));
+        let mut limits =
+            text.split(';').map(|field| field.parse().ok().filter(|limit| *limit >= 0));
         Self { names: limits.next().flatten(), bytes: limits.next().flatten() }
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::{Access, Action, Change, Query, Question};
 
-/// Identifies the call of an HDFS client, whichever gateway forwards it. It is a prefix of the request's `clientId`.
+/// Identifies the call of an HDFS client, whichever gateway forwards it. The gateway sends it as a prefix of the request's `clientId`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CallOrigin(pub u128);
 
@@ -26,7 +26,7 @@ fn or_unchanged(value: Option<impl ToString>) -> String {
 }
 
 impl Change {
-    /// A change to a key name.
+    /// A change to the inode at `path`.
     pub fn new(volume: &str, bucket: &str, path: &str, action: Action) -> Self {
         let [volume, bucket, path] = [volume, bucket, path].map(str::to_owned);
         Self { volume, bucket, path, action: Some(action), ..Self::default() }
@@ -93,7 +93,7 @@ impl Change {
 }
 
 impl Query {
-    /// A question about a key name.
+    /// A query about the inode at `path`.
     pub fn new(volume: &str, bucket: &str, path: &str, question: Question) -> Self {
         let [volume, bucket, path] = [volume, bucket, path].map(str::to_owned);
         Self { volume, bucket, path, question: Some(question), ..Self::default() }
@@ -133,7 +133,7 @@ impl Query {
         matches!(self.question, Some(Question::Summary(_) | Question::Locate(_)))
     }
 
-    /// Whether it may read more than a page of rows.
+    /// Whether the query may read more than a page of rows.
     pub fn is_slow(&self) -> bool {
         self.needs_flush()
             || self.counts_children

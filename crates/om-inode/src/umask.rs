@@ -20,7 +20,7 @@ impl Umask {
     /// What [`Self::parse`] accepts, for error messages.
     pub const FORMS: &str = "a umask such as 027 or u=rwx,g=rx,o=";
 
-    /// From the lowest nine bits.
+    /// Takes the lowest nine bits.
     pub fn from_bits(bits: u32) -> Self {
         Self(bits & 0o777)
     }
@@ -56,7 +56,7 @@ impl Umask {
         Some(Self::from_bits(!remaining))
     }
 
-    /// For a client that names no mode. A default ACL takes the place of the umask.
+    /// The mode of a new inode whose client specifies none. The unmasked mode is included, because a default ACL replaces the umask.
     pub fn creation(self, is_directory: bool) -> Creation {
         let mode = if is_directory { 0o777 } else { 0o666 };
         Creation { mode: mode & !self.0, unmasked_mode: Some(mode), creates_parents: true }

@@ -8,7 +8,7 @@ impl KeyInfo {
         self.key_location_list.last().map_or(&[], |list| &list.key_locations)
     }
 
-    /// The only block that an hsync can have made longer than the key says.
+    /// The last block, which is the only one that an hsync can have made longer than the key records.
     pub fn last_block_mut(&mut self) -> Option<&mut KeyLocation> {
         self.key_location_list.last_mut()?.key_locations.last_mut()
     }
@@ -20,7 +20,7 @@ impl KeyInfo {
     }
 }
 
-/// Returns the blocks of a file with their final lengths. `finalize` extends a block to that length; `None` if it was never written.
+/// Returns the blocks of a file with their final lengths. `finalize` extends a block to that length, or returns `None` if it was never written.
 ///
 /// The writer may have started one more block than its last hsync reported. That block counts only if the previous one is full,
 /// because after a failure it repeats data of the previous one. The first block of an append never counts before it is reported,

@@ -1,5 +1,5 @@
-//! Encodes and decodes the two envelopes. The methods of [`Message`] are generic, so each caller's crate would compile them again,
-//! for all the hundreds of messages that an envelope can hold.
+//! Encodes and decodes `OMRequest` and `OMResponse` in one place. The methods of [`Message`] are generic, so each calling crate would otherwise
+//! compile them again, for all the hundreds of messages that these two can hold.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};

@@ -4,32 +4,32 @@
 pub const DIRECTORY: &str = ".disks";
 /// `.disks/NAME/header` gives a disk its name.
 pub const HEADER: &str = "header";
-/// `.disks/NAME/ID/writer` records who may write the disk.
+/// The control key, `.disks/HOME/ID/writer`, records who may write the disk. `HOME` is the name with which the disk was created.
 pub const CONTROL: &str = "writer";
-/// `.disks/NAME/ID/deleting` exists while the disk is deleted.
+/// `.disks/HOME/ID/deleting` exists while the disk is being deleted.
 pub const DELETING: &str = "deleting";
 /// The directory of a disk's checkpoints. Their names sort as those of its log keys do.
 pub const CHECKPOINTS: &str = "checkpoints/";
-/// The directory of its own log keys.
+/// The directory of a disk's own log keys.
 pub const LOG: &str = "log/";
-/// The directory of the pins of its snapshots.
+/// The directory of the pins of a disk's snapshots. A pin is a stored extent map whose log keys garbage collection keeps.
 pub const SNAPSHOTS: &str = "snapshots/";
-/// The directory of the pins of its clones.
+/// The directory of the pins of a disk's clones.
 pub const CLONES: &str = "clones/";
 /// A property of the header and the control key, with the value [`mark`]. Only the clients of block volumes may set it,
 /// or change a disk that has it.
 pub const MARK: &str = "disk-bucket";
-/// Another property of theirs: the name under which the disk has its data. A renamed header keeps it.
+/// A second property of the header and the control key: the `HOME/ID` of the disk's data directory. A renamed header keeps it.
 pub const HOME: &str = "disk-home";
 /// The longest name of a disk or snapshot.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// It names the bucket, so that a copy in another bucket is not marked.
+/// Returns the value of [`MARK`]. The value names the bucket, so that a copy of the key in another bucket does not count as marked.
 pub fn mark(volume: &str, bucket: &str) -> String {
     format!("{volume}/{bucket}")
 }
 
-/// Whether a disk or snapshot may have this name. It needs no escaping in a URL, a shell or QEMU's options.
+/// Whether a disk or snapshot may have this name. A valid name needs no escaping in a URL, a shell or QEMU's options.
 pub fn is_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= NAME_CHARS_MAX
@@ -41,7 +41,7 @@ pub fn is_id(id: &str) -> bool {
     id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// What a name would be to a disk.
+/// The part of a disk that a key name denotes, judged by its form alone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Part<'a> {
@@ -72,8 +72,9 @@ impl<'a> Part<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum RestorePhase {
-    /// The pin of a clone keeps garbage collection from the log keys that follow.
+    /// The pins of clones come first, so that garbage collection does not delete the log keys that are restored next.
     Pins,
+    /// All keys that have no phase of their own.
     Keys,
     /// The OM protects a disk's data once they have their control key.
     ControlKeys,
@@ -98,7 +99,7 @@ impl RestorePhase {
 pub enum DiskRequest {
     /// The bucket's quotas apply.
     WithinQuota,
-    /// It may exceed them by a reserve, since a log must be written before it can shrink.
+    /// The request may exceed the quotas by a reserve, since a disk's log must be written before it can shrink.
     WithReserve,
 }
 
@@ -117,7 +118,7 @@ impl DiskRequest {
     }
 }
 
-/// Ends the ids of our clients, which mark all their changes to disks.
+/// The suffix of the ids of Ozonide's clients, which mark all their changes to disks as a [`DiskRequest`].
 pub const CLIENT_SUFFIX: &str = "-ozonide";
 
 /// Whether a request may be from `ozone disk` or `ozone nbd` of data format 4, which have ids like those of Java's clients.

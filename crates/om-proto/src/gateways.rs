@@ -20,7 +20,7 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const SILENCE_MS_MAX: u64 = 15_000;
 
 impl Gateway {
-    /// One that listens on `bound`.
+    /// Describes a gateway that listens on `bound`. A wildcard address is replaced by `host`.
     pub fn new(kind: Kind, host: String, bound: SocketAddr) -> Self {
         let address = if bound.ip().is_unspecified() {
             format!("{host}:{}", bound.port())
@@ -30,12 +30,12 @@ impl Gateway {
         Self { kind: kind.into(), host, address, ..Self::default() }
     }
 
-    /// What stays the same when it restarts.
+    /// The kind, host and address, which identify the gateway across restarts.
     pub fn id(&self) -> (i32, String, String) {
         (self.kind, self.host.clone(), self.address.clone())
     }
 
-    /// Whether it sends heartbeats.
+    /// Whether the gateway has not stopped, and has sent a heartbeat recently.
     pub fn is_running(&self) -> bool {
         !self.is_stopped && self.silence_ms <= SILENCE_MS_MAX
     }

@@ -1,8 +1,8 @@
-//! The guards of S3 access that the Ozone Managers store, and what a process makes of them and its own setting.
+//! The guards of S3 access (access control, single account) that the Ozone Managers store, and how a process combines them with its own setting.
 
 pub use crate::schemas::guards::{Advertisement, Change, Guards, Listed, Query, Response};
 
-/// Begins the `clientId` with which a gateway looks up a bucket for the request of a user.
+/// The prefix of the `clientId` with which a gateway looks up a bucket for the request of a user.
 pub const BUCKET_LOOKUP: &str = "gateway:";
 
 /// What a gateway or console enforces.
@@ -23,7 +23,7 @@ impl Guards {
         Mode { access_control, single_account }
     }
 
-    /// The change that enables what `other` has enabled and these guards have not; `None` if there is nothing.
+    /// Returns the change that enables the guards that `other` has and `self` lacks; `None` if there are none.
     pub fn lacking(&self, other: &Self) -> Option<Change> {
         let change = Change {
             access_control: (other.access_control() && !self.access_control()).then_some(true),

@@ -8,32 +8,32 @@ pub use crate::schemas::identity::change::Action;
 pub use crate::schemas::identity::query::Subject;
 pub use crate::schemas::identity::*;
 
-// prost does not derive it for a message with a list of messages.
+// prost does not derive `Eq` for a message with a list of messages.
 impl Eq for Change {}
 impl Eq for Query {}
 
-/// What a role may set as the longest lifetime of its sessions, as at AWS.
+/// The range of a role's maximum session duration, as at AWS.
 pub const ROLE_SESSION_SECONDS: RangeInclusive<u32> = 3600..=43_200;
 /// The longest lifetime of a key for a console login.
 pub const LOGIN_KEY_MS_MAX: u64 = 12 * 3_600_000;
-/// The most bytes of the policy of an access key or a session.
+/// The maximum size of the policy of an access key or a session.
 pub const LIMITING_POLICY_BYTES_MAX: usize = 4096;
-/// The most tags of a user, role, policy, provider or session.
+/// The maximum number of tags of a user, role, policy, provider or session.
 pub const TAGS_MAX: usize = 50;
-/// The most named policies that are attached to one user, group or role, or that a session names.
+/// The maximum number of named policies that are attached to one user, group or role, or that a session names.
 pub const ATTACHMENTS_MAX: usize = 20;
-/// The most versions of a named policy, as at AWS.
+/// The maximum number of versions of a named policy, as at AWS.
 pub const POLICY_VERSIONS_MAX: usize = 5;
-/// Begins the name of an attached policy among the policies that hold for a user or role. If a group brings it, a slash and the group
-/// follow the name.
+/// The prefix of an attached policy's name in the list of the policies that apply to a user or role. If the policy is attached through a group,
+/// a slash and the group follow the name.
 pub const ATTACHED_PREFIX: &str = "named:";
-/// The name of the policy that denies a disabled user everything, among the policies that hold for them.
+/// The name of the policy that denies a disabled user everything, in the list of the policies that apply to that user.
 pub const DISABLED_POLICY: &str = "disabled:";
-/// Begins the text that is signed to derive a temporary secret. No request's string to sign begins with it.
+/// The prefix of the text that is signed to derive a temporary secret. No request's string to sign begins with it.
 pub const SESSION_TEXT_PREFIX: &str = "ozonide temporary key\n";
 /// A signature of this text tells an administrator whether a key has a certain secret, also if the key cannot be used.
 pub const SECRET_PROBE: &str = "ozone admin apply";
-/// The shortest secret, as in Java Ozone.
+/// The valid lengths of a secret. The minimum is that of Java Ozone.
 const SECRET_CHARS: RangeInclusive<usize> = 8..=256;
 const ID_LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const ID_LETTER_COUNT: usize = 16;
@@ -47,8 +47,8 @@ pub fn id(prefix: &str, random: [u8; 32]) -> String {
 
 /// Whether an access key has the form of a generated one.
 pub fn is_generated(key: &str) -> bool {
-    key.strip_prefix("AKIA").is_some_and(|it| {
-        it.len() == ID_LETTER_COUNT && it.bytes().all(|it| ID_LETTERS.contains(&it))
+    key.strip_prefix("AKIA").is_some_and(|rest| {
+        rest.len() == ID_LETTER_COUNT && rest.bytes().all(|byte| ID_LETTERS.contains(&byte))
     })
 }
 
@@ -83,7 +83,7 @@ fn check_word(
     check(what, text, chars, &rule, |it| it.is_ascii_alphanumeric() || signs.contains(it))
 }
 
-/// An access key stands in the `Authorization` header, which is ASCII and has commas and spaces between its parts.
+/// Validates a user name or access key. It appears in the `Authorization` header, which is ASCII and has commas and spaces between its parts.
 pub fn check_user_name(name: &str) -> Result<(), String> {
     let is_allowed = |letter: char| letter.is_ascii_graphic() && letter != ',';
     check(
@@ -99,7 +99,7 @@ pub fn check_secret(secret: &str) -> Result<(), String> {
     check("a secret", secret, SECRET_CHARS, "no control characters", |it| !it.is_control())
 }
 
-/// AWS also allows `@` and `,`, which mean something in Kerberos principals and in ACLs.
+/// Validates a role name. AWS also allows `@` and `,`, but they have a meaning in Kerberos principals and in ACLs.
 pub fn check_role_name(name: &str) -> Result<(), String> {
     check_word("a role name", name, 1..=64, "+=._-")
 }
@@ -112,7 +112,7 @@ pub fn check_policy_name(name: &str) -> Result<(), String> {
     check("a policy name", name, 1..=128, "no control characters", |it| !it.is_control())
 }
 
-/// The name stands in an ARN.
+/// Validates the name of a named policy, which becomes part of an ARN.
 pub fn check_named_policy_name(name: &str) -> Result<(), String> {
     check_word("the name of a named policy", name, 1..=128, "+=,.@_-")
 }
@@ -122,8 +122,8 @@ pub fn check_claim_name(name: &str) -> Result<(), String> {
 }
 
 pub fn check_group_name(name: &str) -> Result<(), String> {
-    check("a group name", name, 1..=128, "only letters, digits and +=.@_-", |it| {
-        it.is_alphanumeric() || "+=.@_-".contains(it)
+    check("a group name", name, 1..=128, "only letters, digits and +=.@_-", |letter| {
+        letter.is_alphanumeric() || "+=.@_-".contains(letter)
     })
 }
 
@@ -165,10 +165,11 @@ pub fn provider_name(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, name)| name)
 }
 
-/// Whoever can change a provider's keys on their way can forge its tokens, so HTTP needs the loopback interface or `allows_http`.
+/// Validates the URL of a provider. An attacker who can change its keys in transit can forge its tokens, so plain HTTP requires the loopback
+/// interface or `allows_http`.
 pub fn check_provider_url(url: &str, allows_http: bool) -> Result<(), String> {
-    check("the URL of a provider", url, 1..=255, "no spaces, query or user", |it| {
-        it.is_ascii_graphic() && !"?#@*".contains(it)
+    check("the URL of a provider", url, 1..=255, "no spaces, query or user", |letter| {
+        letter.is_ascii_graphic() && !"?#@*".contains(letter)
     })?;
     let authority = provider_name(url).split('/').next().unwrap_or_default();
     let host = authority
@@ -216,7 +217,7 @@ impl NamedPolicy {
         self.version(self.default_version).map_or("", |version| &version.document)
     }
 
-    /// AWS's tools know the built-in policies by the account `aws`.
+    /// The ARN of the policy. AWS's tools recognize the built-in policies by the account `aws`.
     pub fn arn(&self) -> String {
         let account = if self.is_built_in { "aws" } else { "" };
         format!("arn:aws:iam::{account}:policy{}{}", self.path, self.name)
@@ -287,7 +288,7 @@ impl UserChange {
 }
 
 impl Change {
-    /// Whether it has something that came with named policies, and that earlier releases would skip or drop.
+    /// Whether the change needs feature level 6: it has an action or a field that earlier releases would skip or drop.
     pub fn is_of_accounts(&self) -> bool {
         match &self.action {
             Some(Action::CreateUser(user)) => !user.tags.is_empty(),

@@ -1,7 +1,7 @@
 //! The state of a file that is being written, and the only code that knows how it is stored.
 //!
-//! A writer has an open key. From its first hsync on, or from the start of an append, a visible key shares its blocks. Both have their
-//! part of the state in their metadata, under the names of Java Ozone where that has one.
+//! A writer has an open key. From its first hsync on, or from the start of an append, a visible key shares the open key's blocks. Each of the
+//! two keys stores its part of the state in its metadata, under Java Ozone's name where Java Ozone has one.
 
 use hdds_proto::hdds::KeyValue;
 
@@ -17,12 +17,12 @@ const DELETED: &str = "deletedHsyncKey";
 const OVERWRITTEN: &str = "overwrittenHsyncKey";
 const DISCONTINUITY: &str = "discontinuousBlock";
 const CONFIRMED: &str = "leaseConfirmed";
-/// Only in a response: follows the writer of a file whose last block cannot grow.
+/// Only in a response: a suffix of the value of [`WRITER`], if the file's last block cannot grow.
 const LAST_BLOCK_CLOSED: &str = ":closed";
-/// Only in a response: stands for [`WRITER`], which would make older clients read truncated bytes.
+/// Only in a response: replaces the name [`WRITER`] where that would make older clients read bytes that a truncate has removed.
 const HIDDEN_WRITER: &str = "Inode.writer";
 
-/// Where a file stands with one writer.
+/// The state of a file with respect to one writer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum State {
@@ -30,13 +30,13 @@ pub enum State {
     Closed,
     /// Readers see nothing of the open key.
     Unsynced,
-    /// It has a visible key.
+    /// A visible key shares the blocks of the open key.
     Synced,
-    /// Another client has begun to close the file, so the writer cannot go on.
+    /// Another client has begun a lease recovery, so the writer cannot continue.
     Recovering,
-    /// Its visible key was deleted.
+    /// The visible key was deleted.
     Deleted,
-    /// Its visible key was overwritten.
+    /// The visible key was overwritten.
     Overwritten,
 }
 
@@ -46,7 +46,7 @@ pub enum State {
 pub enum Event {
     Append,
     AllocateBlock,
-    /// Also the handover to another gateway, which goes on for the same holder with another client id.
+    /// An hsync, or the handover to another gateway, which continues for the same holder under another client id.
     Sync,
     Close,
     BeginRecovery,
@@ -56,21 +56,22 @@ pub enum Event {
 }
 
 impl State {
-    /// That of an open key with this client id. A writer's mark that was copied from another key does not count.
+    /// Returns the state of the open key with this client id. A writer's mark that was copied from another key does not count.
     pub fn of(open: &KeyInfo, client: u64) -> Self {
-        let usual = if writer(open) == Some(client) { Self::Synced } else { Self::Unsynced };
-        Self::interrupting(open).unwrap_or(usual)
+        let uninterrupted =
+            if writer(open) == Some(client) { Self::Synced } else { Self::Unsynced };
+        Self::interrupting(open).unwrap_or(uninterrupted)
     }
 
-    /// The state of an open key whose writer cannot go on.
+    /// Returns the state of an open key if its writer cannot continue, and otherwise `None`.
     pub fn interrupting(open: &KeyInfo) -> Option<Self> {
         [(DELETED, Self::Deleted), (OVERWRITTEN, Self::Overwritten), (RECOVERING, Self::Recovering)]
             .into_iter()
             .find_map(|(mark, state)| get(&open.metadata, mark).and(Some(state)))
     }
 
-    /// `None` if the event must be rejected. Java Ozone has not always marked an open key at its first hsync, so `Unsynced` allows
-    /// what `Synced` does.
+    /// Returns the state after an event; `None` if the event must be rejected. Java Ozone has not always marked an open key at its first hsync,
+    /// so `Unsynced` allows what `Synced` does.
     pub fn after(self, event: Event) -> Option<Self> {
         use State::{Closed, Deleted, Overwritten, Recovering, Synced, Unsynced};
         Some(match (self, event) {
@@ -94,7 +95,7 @@ impl State {
     }
 }
 
-/// Stores an event that [`State::after`] allows in one of the keys that it changes. `client` is the id of the open key.
+/// Records an event in the metadata of one of the keys that it changes. [`State::after`] must allow the event. `client` is the id of the open key.
 pub fn record(key: &mut KeyInfo, event: Event, client: u64) {
     let mut mark = |name, value: &str| set(&mut key.metadata, name, Some(value.to_owned()));
     match event {
@@ -109,7 +110,7 @@ pub fn record(key: &mut KeyInfo, event: Event, client: u64) {
     }
 }
 
-/// Whether metadata of this name belong to a writer, and so to no copy of its file.
+/// Whether metadata of this name describe a write in progress, so that a copy of the file must not have them.
 pub fn is_mark(name: &str) -> bool {
     [WRITER, HOLDER, RECOVERING, DELETED, OVERWRITTEN, DISCONTINUITY, CONFIRMED].contains(&name)
 }
@@ -119,7 +120,7 @@ pub fn names_writer(name: impl AsRef<[u8]>) -> bool {
     name.as_ref() == WRITER.as_bytes()
 }
 
-/// False if an encoded key has no [`writer`].
+/// A fast check without decoding: returns false only if an encoded key has no [`writer`].
 pub fn may_have_writer(row: &[u8]) -> bool {
     memchr::memmem::find(row, WRITER.as_bytes()).is_some()
 }
@@ -166,7 +167,7 @@ pub fn confirm(open: &mut KeyInfo, index: u64) {
     set(&mut open.metadata, CONFIRMED, Some(index.to_string()));
 }
 
-/// Tells a reader not to extend the last block of an open file. `hides_writer` also keeps clients from it that do not know that.
+/// Marks a looked-up open file so that the reader does not extend its last block. `hides_writer` also stops the clients that do not know this mark.
 pub fn show_last_block_closed(file: &mut KeyInfo, hides_writer: bool) {
     for pair in file.metadata.iter_mut().filter(|pair| pair.key == WRITER) {
         pair.value.get_or_insert_default().push_str(LAST_BLOCK_CLOSED);
@@ -201,7 +202,7 @@ pub struct Holder<'a> {
     pub epoch: u64,
     /// The length of the file at the grant.
     pub start: u64,
-    /// The gateway that has resumed the file last; 0 if none has named itself.
+    /// The gateway that resumed the file last; 0 if none has identified itself.
     pub gateway: u64,
 }
 

@@ -1,20 +1,20 @@
-//! The rejections that a client must tell from others with the same status.
+//! The rejections that a client must distinguish from others with the same status.
 //!
 //! Java Ozone or earlier releases send these messages too, so their wording is part of the protocol. The Ozone Manager builds them here.
 
 use crate::Status;
 
-/// `KEY_NOT_FOUND` of an `AllocateBlock` without its open key begins so.
+/// The start of the `KEY_NOT_FOUND` message for an `AllocateBlock` whose open key is missing.
 pub const NO_OPEN_KEY: &str = "Open Key not found";
-/// `KEY_NOT_FOUND` of a `CommitKey` without its open key begins so.
+/// The start of the `KEY_NOT_FOUND` message for a `CommitKey` whose open key is missing.
 pub const NO_KEY_TO_COMMIT: &str = "Failed to commit key, as";
-/// `KEY_NOT_FOUND` of a `CommitMultiPartUpload` without its open key begins so.
+/// The start of the `KEY_NOT_FOUND` message for a `CommitMultiPartUpload` whose open key is missing.
 pub const NO_PART_TO_COMMIT: &str = "Failed to commit Multipart Upload key, as";
-/// `INVALID_REQUEST` of an identity request from a later release begins so.
+/// The start of the `INVALID_REQUEST` message for an identity request from a later release.
 pub const UNKNOWN_KIND: &str = "The request has no known";
 const UNKNOWN_ACCESS_ID: (&str, &str) = ("accessId '", "' not found.");
 
-/// Whether the Ozone Manager no longer knows a write in progress.
+/// Whether a rejection means that the Ozone Manager lacks the open key of a write in progress.
 pub fn is_lost_open_key(status: Status, message: &str) -> bool {
     let beginnings = [NO_OPEN_KEY, NO_KEY_TO_COMMIT, NO_PART_TO_COMMIT];
     status == Status::KeyNotFound && beginnings.iter().any(|it| message.starts_with(it))
