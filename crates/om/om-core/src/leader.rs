@@ -26,29 +26,29 @@ use crate::rules::snapshots::open_files::Query;
 /// The client id and call id by which a retried write is recognized.
 pub type RetryKey = ([u8; 16], u64);
 
-/// Who sends a write, and how.
+/// The client that sends a write, and the properties of its call.
 pub struct Sender<'a> {
     /// The short name of the user.
     pub user: &'a str,
     /// The client's IP address.
     pub address: String,
-    /// As the RPC header has it.
+    /// The client id and call id from the RPC header.
     pub call: RetryKey,
     /// The client has sent this call before.
     pub is_retry: bool,
-    /// Whether a gateway that has authenticated itself sends it for the user.
+    /// Whether an authenticated gateway sends the write on behalf of the user.
     pub is_trusted_proxy: bool,
-    /// The job of several calls that it belongs to.
+    /// The job that the write belongs to, if it is one of several calls.
     pub step: Option<JobStep>,
 }
 
 /// A decoded write.
 pub struct Write {
-    /// What it asks for.
+    /// The requested operation.
     pub operation: Operation,
-    /// What the leader has to do for it.
+    /// What the leader has to do for the write besides logging it.
     pub kind: WriteKind,
-    /// It becomes the log entry.
+    /// The request, which becomes the log entry.
     pub request: Box<OmRequest>,
 }
 
@@ -62,19 +62,19 @@ pub enum Located {
 
 /// What [`submit`] needs of the OM that serves one call. All responses are encoded.
 pub trait Leader: Sync {
-    /// Makes the client retry, here or at another OM.
+    /// An error that makes the client retry, here or at another OM.
     type Error;
 
     /// Reads the namespace as it is now.
     fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T;
 
-    /// A key that no client has.
+    /// A new retry key that no client uses.
     fn own_call(&self) -> RetryKey;
 
     /// The response to a call that is in the log already.
     fn repeated(&self, call: RetryKey) -> impl Future<Output = Option<Bytes>> + Send;
 
-    /// Gives up an open key or reserved blocks. That is idempotent.
+    /// Aborts an open key or releases reserved blocks. The call is idempotent.
     fn abort(
         &self,
         request: &OmRequest,
@@ -102,7 +102,7 @@ pub trait Leader: Sync {
 /// Handles a client's write, which takes effect once however often it is sent.
 ///
 /// # Errors
-/// Those of the leader. A rejection is in the response.
+/// The errors of the [`Leader`]. A rejection is no error, but is part of the response.
 pub async fn submit<L: Leader>(
     leader: &L,
     sender: Sender<'_>,
@@ -114,7 +114,7 @@ pub async fn submit<L: Leader>(
         return Box::pin(leader.abort(&request, *abort)).await;
     }
     let kind = WriteKind::of(&operation, &request);
-    // Each cancellation keeps a row.
+    // Each cancellation stores a row, so only gateways may send one.
     if matches!(kind, WriteKind::GatewayToken) && !sender.is_trusted_proxy {
         let message = "Only an HDFS gateway may cancel its tokens";
         return Ok(rejection(&request, OmError::new(Status::PermissionDenied, message)));
@@ -148,14 +148,14 @@ pub async fn submit<L: Leader>(
         }
         call = leader.own_call();
     }
-    // This follows the retry cache, because a call that the restored state includes has succeeded.
+    // The epoch is checked after the retry cache, because a call that the restored state includes has succeeded.
     if let Some(step) = sender.step
         && let Err(response) = leader.look(|ns| job::admit(ns, step, &operation, &request))
     {
         return Ok(response);
     }
     let mut response = leader.execute(call, Write { operation, kind, request }).await?;
-    // Another gateway may have sent the same call. The log recognizes that, but the call may now be rejected before.
+    // Another gateway may have sent the same call. The log would recognize the duplicate, but prepare may reject it first.
     if origin.is_some() && !matches!(kind, WriteKind::Allocation(_)) && is_rejection(&response) {
         response = leader.repeated(call).await.unwrap_or(response);
     }
@@ -165,7 +165,7 @@ pub async fn submit<L: Leader>(
     })
 }
 
-/// The call of an HDFS client has the same key through every gateway. Its user is part of it, so no user gets another's response.
+/// The retry key of an HDFS client's call, which is the same through every gateway. It includes the user, so that no user gets another's response.
 fn key_of(CallOrigin(origin): CallOrigin, user: &str) -> RetryKey {
     (Md5::new().chain_update(origin.to_be_bytes()).chain_update(user).finalize().into(), 0)
 }
@@ -174,7 +174,7 @@ fn key_of(CallOrigin(origin): CallOrigin, user: &str) -> RetryKey {
 pub struct Needs {
     /// New blocks, for [`command::provide`].
     pub blocks: Option<BlocksWanted>,
-    /// Shares of the quotas of directories.
+    /// What the write adds below directories that have quotas.
     pub quota: Vec<Demand>,
     /// The lengths of open files, which only datanodes know.
     pub lengths: Option<Query>,
@@ -183,7 +183,7 @@ pub struct Needs {
 /// Checks a write and completes it, as the leader of `term`.
 ///
 /// # Errors
-/// It is rejected, or the store failed.
+/// The write is rejected, or the store failed.
 pub fn prepare(
     operation: &mut Operation,
     request: &mut OmRequest,

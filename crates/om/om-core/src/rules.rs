@@ -1,5 +1,5 @@
-//! What holds whichever request changes the namespace: permissions, versions, leases, quotas, snapshots and the reclaiming of blocks.
-//! The plans of the background services are here too.
+//! The rules that apply to every request that changes the namespace: permissions, versions, leases, quotas, snapshots and the reclaiming of
+//! blocks. The plans of the background services are here too.
 
 pub(crate) mod caller;
 pub mod conversion;

@@ -1,6 +1,6 @@
 //! `ChangeIdentity` and `ReadIdentity`: users, access keys, groups, named policies, roles and OpenID Connect providers.
 //!
-//! Clients choose the secrets of access keys, so no response has one. The leader draws those of roles, which no user can read.
+//! Clients choose the secrets of access keys, so no response contains one. The leader generates the secrets of roles, which no user can read.
 
 mod denied;
 pub mod grants;
@@ -70,7 +70,7 @@ fn check_tags(tags: &[Entry]) -> Result<(), Failure> {
     tags.iter().try_for_each(|tag| identity::check_tag(&tag.name, &tag.value)).map_err(invalid)
 }
 
-/// Removes tags, and then sets others. `what` is their owner, with its article.
+/// Removes the `removed` tags, and then sets the `added` ones. `what` names their owner in an error message, such as "A role".
 fn retag(
     tags: &mut Vec<Entry>,
     added: Vec<Entry>,
@@ -114,7 +114,8 @@ pub(super) fn prepare(
     }
     denied::check(action, ns, caller)?;
     match action {
-        // The gateway sends a delegate's request as its own, and marks it so: the user must be new in every respect.
+        // A gateway sends the request of a delegate (a user who may create users) as its own, and marks it with `creates_user`. The new name
+        // must then have no existing grants.
         Action::CreateUser(user) if change.creates_user && !change.updates => {
             users::prepare(user)?;
             grants::check_none(&user.name, ns, caller.rules)

@@ -31,14 +31,14 @@ fn rejected<T>(status: Status, message: impl Into<String>) -> Result<T, Failure>
     Err(Failure::new(status, message))
 }
 
-/// What the checks of a call see.
+/// The context in which a call is checked.
 struct Call<'a> {
     ns: &'a Namespace<'a>,
     bucket: &'a Bucket,
     user: &'a str,
     may: &'a ModeCheck<'a>,
     is_raw: bool,
-    /// Only the leader has a clock and settings.
+    /// The caller, with the leader's clock and settings; `None` during apply.
     leader: Option<&'a Caller<'a>>,
     detail: Detail,
 }
@@ -88,7 +88,7 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the paths that a change affects, its own first.
+    /// Checks a change, and returns the paths that it affects, beginning with that of `name`.
     fn check(&self, name: &str, action: &Action) -> Result<Vec<InodePath>, Failure> {
         if self.is_raw {
             self.check_superuser()?;
@@ -140,7 +140,7 @@ fn tree(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Bucket, Failure>
     }
 }
 
-/// Whether the path of a change is a file now. Its rows are cached for the change.
+/// Whether the path of a change is a file at present. The lookup also caches the rows that the change will read.
 pub fn names_file(change: &Change, ns: &Namespace<'_>) -> bool {
     let ns = &ns.ahead();
     tree(ns, &change.volume, &change.bucket).is_ok_and(|bucket| {
@@ -149,7 +149,7 @@ pub fn names_file(change: &Change, ns: &Namespace<'_>) -> bool {
     })
 }
 
-/// Clients send normalized names.
+/// Rejects a name that is not normalized, or has a colon. Clients normalize their names.
 fn check_name(name: &str) -> Result<(), Failure> {
     if !name.is_empty() && (!crate::rows::names::is_normal(name) || name.contains(':')) {
         return rejected(Status::InvalidKeyName, format!("Invalid file name: /{name:.1000}"));
@@ -173,7 +173,8 @@ fn action_of(change: &Change) -> Result<&Action, Failure> {
     change.action.as_ref().ok_or_else(unknown)
 }
 
-/// What decides most about the access to each path: how much of it exists, and the permission of that.
+/// Summarizes what most affects the access to each path: how many components are missing, and the permission of the last existing one. Apply
+/// rejects a change if this differs from what the leader has checked.
 fn fingerprints(paths: &[InodePath]) -> Vec<String> {
     let of = |path: &InodePath| {
         let permission = path.inodes.last().and_then(|it| it.attribute(property::PERMISSION));
@@ -182,7 +183,7 @@ fn fingerprints(paths: &[InodePath]) -> Vec<String> {
     paths.iter().map(of).collect()
 }
 
-/// `file` is the `CreateFileRequest` that comes with a creation.
+/// Checks a change on the leader, and completes it for the log. `file` is the `CreateFileRequest` that comes with a creation.
 pub(super) fn prepare(
     change: &mut Change,
     file: &mut Option<Box<CreateFileRequest>>,
@@ -245,7 +246,7 @@ struct Edit<'e, 'a, 'n> {
 }
 
 impl Edit<'_, '_, '_> {
-    /// For the handler of one of Ozone's requests.
+    /// The arguments with which the handler of one of Ozone's requests acts on `path`.
     fn args(&self, path: &InodePath) -> KeyArgs {
         KeyArgs {
             volume_name: self.bucket.info.volume_name.clone(),
@@ -299,7 +300,7 @@ pub(super) fn apply(
     }
 }
 
-/// The client sends the change again.
+/// Rejects a change whose path was changed concurrently, so that the client retries it.
 fn conflict<T>(path: &InodePath) -> Result<T, Failure> {
     rejected(Status::AtomicWriteConflict, format!("{path} was changed concurrently"))
 }

@@ -7,7 +7,7 @@ use om_proto::{KeyArgs, OmRequest};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
-/// Caches the rows along the paths that a log entry names. Whatever fails here, apply finds too.
+/// Caches the rows along the paths that a log entry names. Errors are ignored, since apply meets them again.
 pub fn prefetch(entry: &OmRequest, ns: &Namespace<'_>) {
     let ns = &ns.ahead();
     let agreed = entry.agreed.as_deref().filter(|_| entry.cmd_type() == CARRIER);
@@ -21,7 +21,7 @@ pub fn prefetch(entry: &OmRequest, ns: &Namespace<'_>) {
     let _ = paths(ns, (&change.volume, &change.bucket), target.into_iter().chain([&change.path]));
 }
 
-/// For the requests of Ozone's protocol. `ns` prefetches.
+/// Caches the rows for a request of Ozone's protocol. `ns` must be a prefetching namespace.
 pub(super) fn keys(request: &OmRequest, ns: &Namespace<'_>) {
     let rename = request.rename_key_request.as_ref();
     let named = [

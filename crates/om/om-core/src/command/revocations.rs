@@ -1,9 +1,10 @@
-//! Carries revocations over into a restored state, which would otherwise admit whoever has lost access since.
+//! Carries revocations over into a restored state, which would otherwise admit the users who have lost access since.
 //!
 //! ```text
 //!  later batches ─► the last value of each row in each epoch ─► restricted: the restored row without what was revoked
 //! ```
-//! Each epoch is compared by itself: what one has never had, it has not revoked. A deleted object keeps its last permissions.
+//! Each epoch is compared with the restored state separately: a permission that an epoch never had does not count as revoked by it. A deleted
+//! object keeps its last permissions.
 
 mod guards;
 mod identities;
@@ -25,11 +26,12 @@ use crate::{Agreed, Failure, Namespace, TableCache, tables};
 /// The later values of the rows that may have lost a credential or a permission.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// By epoch, table and row of the restored state, and by the id or creation time of a key that has overwritten it. `None` is a deletion.
+    /// The later values, by epoch, table and row of the restored state, and by the id or creation time of a key that has overwritten that row.
+    /// `None` is a deletion.
     later: BTreeMap<(u64, usize, Bytes, Option<u64>), Option<Bytes>>,
     /// The restored tables and rows of the objects that were renamed, or have become or ceased to be noncurrent versions.
     moved: BTreeMap<objects::Id, (usize, Bytes)>,
-    /// By epoch, table and row, for the last overwrite that has got an ACL of its own.
+    /// The last overwrite that got an ACL of its own, by epoch, table and row.
     renewed: BTreeMap<(u64, usize, Bytes), objects::RenewedAcl>,
 }
 
@@ -108,7 +110,7 @@ impl Revocations {
         Ok(())
     }
 
-    /// Notes a later state, for want of the batches that have led to it.
+    /// Notes a later state whose batches are not available.
     ///
     /// # Errors
     /// A store failed, or a row is corrupt.
@@ -174,7 +176,7 @@ impl Revocations {
     }
 }
 
-/// A state of an earlier release may lack the table.
+/// Reads a row. A missing table counts as empty, since the state of an earlier release may lack it.
 fn get(store: &dyn Store, slot: usize, row: &[u8]) -> Result<Option<Bytes>, DbError> {
     match store.get(tables::ALL[slot], row) {
         Err(DbError::NoTable(_)) => Ok(None),

@@ -1,4 +1,4 @@
-//! Tells writes apart by what the leader has to do for them, once for each request.
+//! Classifies each write once, by what the leader has to do for it.
 
 use om_proto::extended::Extended;
 use om_proto::inode::Action;
@@ -12,35 +12,35 @@ use crate::rules::operation::Operation;
 /// What the leader does for a write besides logging it.
 #[derive(Clone, Copy, Debug)]
 pub enum WriteKind {
-    /// It gives a writer blocks, whose pipelines are not logged.
+    /// An allocation of blocks, whose pipelines are not logged.
     Allocation(NewBlocks),
     /// A commit, after which small blocks may be due for a merge.
     Commit,
     /// A commit that also creates its key, or reserves a block for the client's next one.
     SmallKey,
-    /// It fences a writer, and the response tells where the last blocks are.
+    /// A write that fences a writer, and whose response locates the last blocks.
     Recovery,
     /// A truncate or concat, for which blocks may have to be rewritten.
     Edit,
-    /// It creates, deletes or restores a snapshot, which leaves work for the purge.
+    /// The creation, deletion or restore of a snapshot, which leaves work for the purge.
     Snapshot,
-    /// It sets properties of a bucket, some of which are jobs of the leader.
+    /// A change of bucket properties, some of which start jobs of the leader.
     BucketProperties {
-        /// It starts or cancels a conversion.
+        /// The change starts or cancels a conversion.
         has_conversion: bool,
-        /// It changes the snapshot schedule.
+        /// The change affects the snapshot schedule.
         has_schedule: bool,
     },
-    /// It is about a delegation token, which a secure OM signs and verifies.
+    /// A request about a delegation token, which a secure OM signs and verifies.
     DelegationToken,
-    /// It cancels a token of the HDFS gateways.
+    /// The cancellation of a token of the HDFS gateways.
     GatewayToken,
-    /// Nothing.
+    /// A write that only has to be logged.
     Other,
 }
 
 impl WriteKind {
-    /// That of a client's request.
+    /// Classifies a client's request.
     pub fn of(operation: &Operation, request: &OmRequest) -> Self {
         match operation {
             Operation::Ozone(Type::CommitKey) => match &request.commit_key_request {
@@ -52,7 +52,9 @@ impl WriteKind {
             Operation::Ozone(Type::SetBucketProperty) => {
                 let body = request.set_bucket_property_request.as_ref();
                 let args = body.and_then(|it| it.bucket_args.as_ref());
-                let has = |name| args.is_some_and(|it| it.metadata.iter().any(|it| it.key == name));
+                let has = |name| {
+                    args.is_some_and(|args| args.metadata.iter().any(|pair| pair.key == name))
+                };
                 Self::BucketProperties {
                     has_conversion: has(conversion::PROPERTY),
                     has_schedule: has(SCHEDULE_PROPERTY),

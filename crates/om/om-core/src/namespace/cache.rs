@@ -269,8 +269,8 @@ impl TableCache {
             digests: Mutex::new(Digests::restore(counted.as_deref(), flushed.index)),
             group_level: RwLock::new(GroupLevel::read(&*store, flushed.index)),
             prefixes: AtomicBool::new(has_row(tables::PREFIX.slot, |_| true)),
-            inode_settings: AtomicBool::new(has_row(tables::BUCKET.slot, |it| {
-                attributes::may_have(it, PREFIX)
+            inode_settings: AtomicBool::new(has_row(tables::BUCKET.slot, |bucket| {
+                attributes::may_have(bucket, PREFIX)
             })),
             guards: RwLock::new(guards.unwrap_or_else(|_| guards::strictest())),
             renewals: Renewals::default(),

@@ -8,9 +8,9 @@ use std::ops::{Bound, Range};
 
 use parking_lot::Mutex;
 
-/// Ranges that are remembered at most; then all are forgotten.
+/// The maximum number of ranges that are remembered. At this limit, all are forgotten.
 const GAPS_MAX: usize = 4096;
-/// Rows that a range must have to be worth a seek.
+/// The number of rows from which a range is worth a seek.
 const GAP_ROWS_MIN: usize = 128;
 
 /// The slot of a table, and the epoch of a snapshot.

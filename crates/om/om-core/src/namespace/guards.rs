@@ -17,7 +17,7 @@ pub(crate) fn decode(row: Option<&[u8]>) -> Result<Guards, DbError> {
     })
 }
 
-/// What counts instead of a row that cannot be read.
+/// The guards that apply if the row cannot be read: all are enabled.
 pub(crate) fn strictest() -> Guards {
     let mut guards = Guards::default();
     (guards.access_control, guards.single_account) = (Some(true), Some(true));
@@ -38,7 +38,7 @@ impl Namespace<'_> {
         volume == s3_volume && self.cache().has_single_account()
     }
 
-    /// A later user of this name must not become an administrator.
+    /// Removes `user` as the stored administrator, so that a later user of this name does not become one.
     pub(crate) fn forget_administrator(&mut self, user: &str) -> Result<(), DbError> {
         let mut guards = self.guards()?;
         if self.has_level(crate::FeatureLevel::ACCOUNT)

@@ -15,7 +15,7 @@ use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row};
 use crate::rows::{attributes, tables};
 
-/// An object id in a row key, with its slash.
+/// The maximum length of an object id in a row key, with its slash.
 const ID_BYTES_MAX: usize = 21;
 
 /// The row of a file or directory.
@@ -55,7 +55,7 @@ impl Inode {
         attributes::get(self.metadata(), name)
     }
 
-    /// `None` if only Ozone's ACL governs it.
+    /// The permission of the inode; `None` if only Ozone's ACL governs it.
     pub fn permission(&self) -> Option<Permission<'_>> {
         self.attribute(property::PERMISSION).map(Permission::parse)
     }
@@ -124,7 +124,7 @@ impl Inode {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Detail {
     Whole,
-    /// Without its names, blocks and Ozone ACL, which take most allocations. Such a file must not be written back.
+    /// Skips the names, blocks and Ozone ACL, which take most allocations. Such a file must not be written back.
     Status,
 }
 
@@ -146,7 +146,7 @@ fn decode_status(mut row: &[u8]) -> Result<Box<KeyInfo>, DecodeError> {
 #[derive(Clone, Debug)]
 pub(crate) struct InodePath {
     pub name: String,
-    /// From the root on. Only the last can be a file.
+    /// The existing inodes, beginning with the root. Only the last can be a file.
     pub inodes: Vec<Inode>,
     /// The number of components of the name, and so the position of its own inode.
     pub depth: usize,

@@ -1,4 +1,4 @@
-//! What a transaction has read and changed, from which its end derives usage and checks integrity. Every write passes through here.
+//! What a transaction has read and changed. At its end, the usage is derived and the integrity is checked from this. Every write passes through here.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,23 +15,23 @@ use crate::rows::permissions::Permissions;
 use crate::rows::summary::{KeySummary, Role};
 use crate::rows::tables;
 
-/// A handler edits a row soon after it has read it, so this many reads suffice to spare most second ones.
+/// The number of reads that are remembered. A handler edits a row soon after it has read it, so a few suffice to avoid reading most rows twice.
 const RECENT_READS_MAX: usize = 8;
 
-/// The notes of a transaction beside its edits.
+/// What a transaction records in addition to its edits.
 #[derive(Default)]
 pub(crate) struct Journal {
     recent_reads: RefCell<VecDeque<Read>>,
     /// The rows of the directories that the transaction has found by their paths, by object id.
     directories: RefCell<FxHashMap<u64, Bytes>>,
-    /// One of them may be the directory of the block volumes.
+    /// Whether one of those directories may be `.disks`, which holds the block volumes.
     pub has_seen_disks: Cell<bool>,
-    /// What the transaction has declared that it may widen.
+    /// The permissions that the transaction has declared it may widen.
     pub may_widen: Permissions,
     /// Removed rows below deleted directories, with the log index of that deletion. Later snapshots cannot reach such a row, and must
     /// not retain its blocks.
     pub orphans: FxHashMap<Bytes, u64>,
-    /// One for each bucket that the transaction has looked up, as it must to name any row in it.
+    /// One account for each bucket that the transaction has looked up, which it must do before it can name any row in the bucket.
     pub accounts: RefCell<Vec<Account>>,
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct ChangedRow {
     pub slot: usize,
     pub role: Role,
     pub row: Bytes,
-    /// Not read for [`Role::Queued`]: members that have run Java Ozone have other rows there.
+    /// The value before the transaction. It is not read for [`Role::Queued`], because members that have run Java Ozone have other rows there.
     pub old: Option<Bytes>,
     pub new: Option<Bytes>,
     pub old_keys: Vec<KeySummary>,

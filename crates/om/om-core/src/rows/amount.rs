@@ -21,7 +21,7 @@ impl Amount {
     /// What a directory uses.
     pub(crate) const NAME: Self = Self { bytes: 0, names: 1 };
 
-    /// From unsigned fields of a message, which Java Ozone reads as signed.
+    /// Converts the unsigned fields of a message, which Java Ozone reads as signed.
     pub(crate) fn new(bytes: u64, names: u64) -> Self {
         Self { bytes: bytes.cast_signed(), names: names.cast_signed() }
     }

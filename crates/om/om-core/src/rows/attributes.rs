@@ -15,9 +15,9 @@ pub(crate) fn growth(file: &KeyInfo) -> Option<Growth> {
 /// Whether the bytes of one file begin with those of the other, although merges may have given them other blocks.
 pub(crate) fn have_same_growth(one: &KeyInfo, other: &KeyInfo) -> bool {
     // An earlier release keeps the growth through a truncate or a restore.
-    let life =
+    let identity =
         |it: &KeyInfo| (it.object_id, get(&it.metadata, property::TRUNCATED).map(str::to_owned));
-    growth(one).is_some_and(|it| Some(it) == growth(other)) && life(one) == life(other)
+    growth(one).is_some_and(|it| Some(it) == growth(other)) && identity(one) == identity(other)
 }
 
 /// Whether a file was appended to, truncated or joined since it was written.
@@ -26,7 +26,8 @@ pub(crate) fn is_edited(file: &KeyInfo) -> bool {
     marks.iter().any(|name| get(&file.metadata, name).is_some())
 }
 
-/// Whether the writer of a file keeps stripes in its memory until the close. One that appends ends its block group at each hsync.
+/// Whether the writer of a file keeps stripes in its memory until the close, as for a new erasure-coded file. A writer that appends ends its
+/// block group at each hsync instead.
 pub(crate) fn lacks_hsync(file: &KeyInfo) -> bool {
     file.ec_replication_config.is_some() && growth(file).is_none()
 }
@@ -46,13 +47,13 @@ pub(crate) fn has_any(metadata: &[KeyValue]) -> bool {
     metadata.iter().any(|pair| property::is_reserved(&pair.key))
 }
 
-/// Whether a file would lose its id with its lease.
+/// Whether the lease is a file's only attribute, so that the file could not be located by its id once it is closed.
 pub(crate) fn has_only_lease(metadata: &[KeyValue]) -> bool {
     let mut attributes = metadata.iter().filter(|pair| property::is_reserved(&pair.key));
     has_any(metadata) && attributes.all(|pair| open_file::is_mark(&pair.key))
 }
 
-/// Adds an attribute that means nothing else.
+/// Adds an attribute whose only purpose is that the file can still be located by its id.
 pub(crate) fn keep_id(metadata: &mut Vec<KeyValue>) {
     set(metadata, &format!("{}keepsId", property::PREFIX), Some(String::new()));
 }
@@ -66,13 +67,13 @@ pub(crate) fn set_origin(key: &mut KeyInfo, id: u64) {
     set(&mut key.metadata, ORIGIN, Some(id.to_string()));
 }
 
-/// False if an encoded row has no attribute whose name begins with `name`.
+/// A fast check without decoding: returns false only if an encoded row has no attribute whose name begins with `name`.
 pub(crate) fn may_have(row: &[u8], name: &str) -> bool {
     memchr::memchr_iter(property::PREFIX.as_bytes()[0], row)
         .any(|at| row[at..].starts_with(name.as_bytes()))
 }
 
-/// Ozone's API does not show extended attributes, which have permissions of their own.
+/// Removes the extended attributes from a key. Ozone's API does not show them, because they have permissions of their own.
 pub(crate) fn hide_xattrs(key: &mut KeyInfo) {
     set(&mut key.metadata, property::XATTRS, None);
 }

@@ -24,19 +24,19 @@ pub struct Decision {
 pub struct GroupLevel {
     /// The level at which the leader writes entries.
     pub level: FeatureLevel,
-    /// How it was set.
+    /// How the level was set.
     pub decision: Decision,
-    /// The Raft term of the last entry that carried it.
+    /// The Raft term of the last entry that carried the level.
     pub term: u64,
 }
 
 impl GroupLevel {
-    /// Whether it comes from a leader that keeps the row.
+    /// Whether the level comes from a leader that maintains the row.
     pub fn is_decided(&self) -> bool {
         self.decision.serial > 0
     }
 
-    /// The row after an entry with the level `stamped`, which `finalizes` an upgrade or not.
+    /// The row after an entry with the level `stamped`. `finalizes` says whether that entry finalizes an upgrade.
     pub(crate) fn after(row: Option<Self>, stamped: Self, finalizes: bool) -> Self {
         let is_newer = |row: &Self| {
             row.is_decided()
@@ -51,7 +51,8 @@ impl GroupLevel {
         row
     }
 
-    /// Reads the row of a store that is flushed up to `index`. It is void if another program has applied entries since.
+    /// Reads the row of a store that is flushed up to `index`. Returns `None` if a program that does not maintain the row has applied entries
+    /// since it was written.
     pub fn read(store: &dyn Store, index: u64) -> Option<Self> {
         let row = store.get(TABLE, FEATURE_LEVEL_KEY).ok()??;
         let mut words = std::str::from_utf8(&row).ok()?.split(' ');

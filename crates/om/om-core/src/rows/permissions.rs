@@ -9,7 +9,7 @@ pub(crate) struct Permissions(u8);
 impl Permissions {
     pub const NONE: Self = Self(0);
     pub const OWNER: Self = Self(1);
-    /// With the group and the POSIX ACL.
+    /// The mode, with the group and the POSIX ACL.
     pub const MODE: Self = Self(2);
     pub const OZONE_ACL: Self = Self(4);
     pub const S3_ACL: Self = Self(8);

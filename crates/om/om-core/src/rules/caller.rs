@@ -1,4 +1,4 @@
-//! Who sends a request.
+//! The caller of a request, and the lookup of a user's groups.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use crate::rules::Rules;
 pub enum Intent {
     /// A client's request is served.
     Request,
-    /// Somebody asks what would be allowed, which Ranger's audit does not record.
+    /// A client asks what would be allowed. Ranger's audit does not record that.
     Inquiry,
-    /// A service of the OM acts, such as the trash emptier. Ranger does not bind it.
+    /// A service of the OM acts, such as the trash emptier. Ranger's policies do not apply to it.
     Service,
 }
 
@@ -38,7 +38,7 @@ pub struct Caller<'a> {
     pub groups: &'a dyn Groups,
     /// The cluster time with which the request is dated, in milliseconds since 1970.
     pub now: u64,
-    /// How much earlier than `now` the time may be, while the clocks leave a doubt.
+    /// The uncertainty of the cluster time: the true time may be up to this much earlier than `now`.
     pub doubt_ms: u64,
     /// `UniqueId.next()`: becomes the client id of an open key.
     pub unique_id: u64,
@@ -47,7 +47,7 @@ pub struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// The time that has certainly come. Locks end by it.
+    /// The earliest time that it can be. Locks expire by this time, so that none ends early.
     pub(crate) fn earliest(&self) -> u64 {
         self.now.saturating_sub(self.doubt_ms)
     }
@@ -79,7 +79,7 @@ pub trait Groups: Sync {
         self.primary(user).is_some_and(|primary| *primary == *group)
     }
 
-    /// As [`Self::include`], but `None` if the lookup failed. For rules that deny.
+    /// As [`Self::include`], but `None` if the lookup failed, which a rule that denies access must not take for "no member".
     fn try_include(&self, user: &str, group: &str) -> Option<bool> {
         Some(self.include(user, group))
     }

@@ -14,7 +14,7 @@ use crate::rows::{key, tables};
 use crate::rules::conversion;
 use crate::rules::snapshots::checkpoints::Needed;
 
-/// Blocks handed to SCM in one request at most.
+/// The number of blocks at which a request to SCM is full.
 const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
 
 /// The maximum number of retained rows that one scan skips. The next round continues after them.

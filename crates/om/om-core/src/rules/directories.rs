@@ -13,7 +13,7 @@ use crate::rules::inheritance::{self, NewEntry};
 use crate::rules::key_table;
 
 impl Walk {
-    /// The metadata of a new folder. The last existing one counts as modified.
+    /// Returns the metadata of a new folder, with its inherited mode. Also updates the modification time of the last existing parent.
     fn with_mode(
         &self,
         ns: &mut Namespace<'_>,

@@ -1,4 +1,4 @@
-//! Which keys belong to block volumes. Other keys below `.disks/` are ordinary ones.
+//! Decides which keys belong to block volumes (disks). Other keys below `.disks/` are ordinary ones. `disks/inventory.rs` draws the keys of a disk.
 
 mod inventory;
 mod restore;
@@ -42,7 +42,7 @@ pub(crate) struct DiskKeys<'a> {
     pub bucket: &'a Bucket,
 }
 
-/// Removes the mark from a key that another client writes, so that no copy passes for the original, even with its properties.
+/// Removes the mark from a key that is not written by a client of block volumes, so that a copy with all properties does not pass for the original.
 pub(crate) fn unmark_copy(ns: &Namespace<'_>, key: &mut KeyInfo) {
     if ns.disk_request.is_none()
         && key::metadata(key, HOME).is_some()
@@ -52,13 +52,13 @@ pub(crate) fn unmark_copy(ns: &Namespace<'_>, key: &mut KeyInfo) {
     }
 }
 
-/// Whether a child of a disk's data is in its own log, or in its copy of an ancestor's.
+/// Whether a name within a data directory is in the disk's own log, or in its copy of an ancestor's log.
 fn is_in_log(child: &str) -> bool {
     child.starts_with(LOG) || child.starts_with("log-")
 }
 
 impl DiskKeys<'_> {
-    /// `None` unless the name is a disk's header, or in its directory of data.
+    /// Returns how a key is protected; `None` unless the name is a disk's header or is in a disk's data directory.
     pub fn protection(&self, name: &str) -> Result<Option<Protection>, Failure> {
         let is_disk = match Part::of(name) {
             Some(Part::Data { data, .. }) if self.is_marked(self.file(data, CONTROL)?.as_ref()) => {
@@ -93,7 +93,7 @@ impl DiskKeys<'_> {
         })
     }
 
-    /// Whether a disk's data have a control key that is empty, unlike in data format 4, and not marked.
+    /// Whether a data directory is a key-by-key copy: its control key is not marked, and is empty, unlike that of data format 4.
     fn is_copy(&self, data: &str) -> Result<bool, Failure> {
         Ok(self
             .file(data, CONTROL)?
@@ -108,7 +108,7 @@ impl DiskKeys<'_> {
         }
     }
 
-    /// Whether a disk keeps its content if this key is added: a clone's pin, or a log key that is never replayed.
+    /// Whether this key can be added without changing the disk's content. That holds for a clone's pin, and for a log key that is never replayed.
     pub fn may_regain(&self, name: &str) -> Result<bool, Failure> {
         let Some(Part::Data { data, child, .. }) = Part::of(name) else { return Ok(false) };
         Ok(match child.strip_prefix(LOG) {
@@ -144,7 +144,7 @@ impl DiskKeys<'_> {
         self.any_directory(DIRECTORY, |disk| self.has_keys(disk))
     }
 
-    /// A renamed disk has its header in one directory, and its data in another.
+    /// Whether `.disks/{disk}` holds a header or a data directory. Both are checked, since a renamed disk has them in different directories.
     fn has_keys(&self, disk: &str) -> Result<bool, Failure> {
         let path = format!("{DIRECTORY}/{disk}");
         let is_protected = |child: &str| Ok(self.protection(&format!("{path}/{child}"))?.is_some());
@@ -161,7 +161,7 @@ impl DiskKeys<'_> {
         file.and_then(|file| key::metadata(file, MARK)) == Some(&mark(volume, bucket))
     }
 
-    /// The prefix of the rows in a directory, unless a tree lacks it.
+    /// The prefix of the rows in a directory; `None` if an FSO bucket has no such directory.
     fn rows_in(&self, path: &str) -> Result<Option<Vec<u8>>, Failure> {
         if !self.bucket.layout.is_tree() {
             return Ok(Some(self.bucket.flat_row(&format!("{path}/"))));
@@ -174,7 +174,7 @@ impl DiskKeys<'_> {
         })
     }
 
-    /// The keys in a directory of a disk's data, by their names in it.
+    /// The keys in a subdirectory of a data directory, by their names in it.
     fn files(&self, data: &str, directory: &str) -> Result<BTreeMap<String, KeyInfo>, Failure> {
         let (path, mut files) = (format!("{DIRECTORY}/{data}/{directory}"), BTreeMap::new());
         let Some(prefix) = self.rows_in(path.trim_end_matches('/'))? else { return Ok(files) };

@@ -2,7 +2,7 @@
 //!
 //! | Work | Where it has its epoch | In a new epoch |
 //! |---|---|---|
-//! | A job of our clients | A `JobStep` in each request | `check_job` rejects its writes. |
+//! | A job of Ozonide's clients | A `JobStep` in each request | `check_job` rejects its writes. |
 //! | The restore of a snapshot | Its session, a log index | `check_restore` rejects its batches. |
 //! | An hsynced file of any client | Log indexes in its open key | It goes on, since each commit lists all its blocks. |
 //! | An HDFS stream before its first block | The log index in its lease | `check_first_block` rejects it. |
@@ -34,7 +34,7 @@ fn has_ended(ns: &Namespace<'_>, index: u64) -> Result<bool, DbError> {
     current(ns).map(|epoch| epoch != 0 && index <= epoch)
 }
 
-/// Rejects a write of a job of another epoch. That may also be a later one, if former members lead.
+/// Rejects a write of a job that began in another epoch. That epoch may also be a later one, if members from before the restore are leading.
 pub(crate) fn check_job(ns: &Namespace<'_>, own: u64, operation: &str) -> Result<(), Failure> {
     if current(ns)? == own {
         return Ok(());
@@ -80,7 +80,7 @@ pub(crate) fn may_lack_blocks(ns: &Namespace<'_>, open: &KeyInfo) -> Result<bool
     has_ended(ns, open.update_id())
 }
 
-/// Whether a file's growth has begun in this epoch. In an earlier one, readers may have seen other bytes behind its end.
+/// Whether a file's growth began in the current epoch. In an earlier epoch, readers may have seen other bytes beyond the file's present end.
 pub(crate) fn has_grown_in_this(ns: &Namespace<'_>, file: &KeyInfo) -> Result<bool, DbError> {
     attributes::growth(file).map_or(Ok(false), |growth| has_ended(ns, growth.since).map(|it| !it))
 }
@@ -95,7 +95,8 @@ pub(crate) fn is_lease_unconfirmed(ns: &Namespace<'_>, open: &KeyInfo) -> Result
     has_ended(ns, open.update_id.max(open_file::confirmed_at(open)).unwrap_or(0))
 }
 
-/// Notes an hsync. The update id stays, since the next block may still follow one that the restore has lost.
+/// Records that an hsync has confirmed a lease in this epoch. The update id is kept, since the next block may still follow one that the restore
+/// has lost.
 pub(crate) fn confirm_lease(
     ns: &mut Namespace<'_>,
     row: &[u8],

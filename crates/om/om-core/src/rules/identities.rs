@@ -1,4 +1,4 @@
-//! The rows of `s3IdentityTable`, and what a user is.
+//! The rows of `s3IdentityTable`: users, access keys, groups, named policies, roles and providers.
 //!
 //! ```text
 //!  user/<name>                the ids of the user's additional keys, the attached policies, and whether the user is disabled
@@ -10,7 +10,7 @@
 //!  provider/<issuer>          without the scheme
 //!  sessions/<issuer>:<sub>    when that person's sessions were last ended
 //! ```
-//! A user exists with a row here, or with the key of their own name in `s3SecretTable`. No key has the name of another user.
+//! A user exists if there is a row for them here, or an access key with their name in `s3SecretTable`. No access key has the name of another user.
 
 pub(crate) mod named_policies;
 
@@ -122,7 +122,7 @@ pub(crate) fn put_user(ns: &mut Namespace<'_>, user: User) {
     put(ns, USER, &user.name.clone(), Kind::User(user));
 }
 
-/// An access key of either kind, in any state.
+/// Looks up an access key, which may be a user's named key or an additional one, and may be disabled or expired.
 pub(crate) fn key(ns: &Namespace<'_>, id: &str) -> Result<Option<AccessKey>, DbError> {
     let Some(named) = ns.get(&S3_SECRET, id.as_bytes())? else {
         return Ok(if let Some(Kind::Key(key)) = get(ns, KEY, id)? { Some(key) } else { None });
@@ -145,7 +145,7 @@ pub(crate) fn keys_of(ns: &Namespace<'_>, user: &User) -> Result<Vec<AccessKey>,
     user.key_ids.iter().filter_map(|id| key(ns, id).transpose()).collect()
 }
 
-/// Rejects a name for a new user that is an additional key.
+/// Rejects the name of a new user if it is the id of an additional key.
 pub(crate) fn check_no_key(ns: &Namespace<'_>, name: &str) -> Result<(), Failure> {
     match get(ns, KEY, name)? {
         Some(_) => Err(Failure::new(
@@ -161,7 +161,8 @@ pub(crate) fn check_no_key(ns: &Namespace<'_>, name: &str) -> Result<(), Failure
 pub(crate) fn revoke_user(ns: &mut Namespace<'_>, name: &str) -> Result<bool, DbError> {
     let Some(user) = user(ns, name)? else { return Ok(false) };
     remove_rows(ns, name)?;
-    // A Deny can name the path, and the administrator must stay a user whom an operator sees and can remove.
+    // The row is kept if it has a path, which a Deny can name. So is that of the stored administrator, whom an operator must be able to see and
+    // remove.
     let is_kept = ns.has_level(FeatureLevel::ACCOUNT)
         && (user.path.len() > 1 || ns.guards()?.administrator == name);
     if user.outlives_keys() || is_kept {
@@ -188,7 +189,7 @@ fn remove_rows(ns: &mut Namespace<'_>, name: &str) -> Result<(), DbError> {
     Ok(())
 }
 
-/// The row of a group, which it may lack.
+/// The row of a group. A group can exist without one.
 pub(crate) fn group(ns: &Namespace<'_>, name: &str) -> Result<Option<Group>, DbError> {
     Ok(if let Some(Kind::Group(group)) = get(ns, GROUP, name)? { Some(group) } else { None })
 }
@@ -198,8 +199,8 @@ pub(crate) fn sessions_ended(ns: &Namespace<'_>, origin: &str) -> Result<u64, Db
     Ok(if let Some(Kind::SessionsEnded(time)) = get(ns, SESSIONS, origin)? { time } else { 0 })
 }
 
-/// What signs the temporary secrets of a person's sessions in place of `secret`. Ending the sessions changes it, so they need neither
-/// a row nor a time of issue.
+/// Returns the key that signs the temporary secrets of a person's sessions. Ending the sessions changes this key, so a session needs neither a
+/// row nor a time of issue.
 pub(crate) fn session_secret(secret: String, sessions_ended: u64) -> String {
     if sessions_ended == 0 { secret } else { format!("{secret}\n{sessions_ended}") }
 }

@@ -20,8 +20,8 @@ use crate::rules::transaction::Transaction;
 /// HDFS's default of `dfs.permissions.superusergroup`.
 pub const SUPERGROUP: &str = "supergroup";
 
-/// Removes the attributes from the metadata that a client sends. A copy of a key brings those of its original. A file system client's
-/// umask stays in the requests that use it.
+/// Removes the inode attributes from the metadata that a client sends, since a copy of a key carries those of its original. A file system
+/// client's umask stays in the requests that use it.
 pub(crate) fn strip(request: &mut OmRequest, ns: &Namespace<'_>) {
     let r = request;
     let is_part = r.create_key_request.as_ref().is_some_and(|it| it.key_args.is_multipart_key());
@@ -44,10 +44,13 @@ pub(crate) fn strip(request: &mut OmRequest, ns: &Namespace<'_>) {
             .as_mut()
             .and_then(|it| Some(&mut it.bucket_args.as_mut()?.metadata)),
     ];
-    lists.into_iter().flatten().for_each(|it| it.retain(|pair| !property::is_reserved(&pair.key)));
+    lists
+        .into_iter()
+        .flatten()
+        .for_each(|list| list.retain(|pair| !property::is_reserved(&pair.key)));
 }
 
-/// What the entries of a directory inherit from, also if it has no permission of its own.
+/// The permission from which new entries of a directory inherit. A directory without one counts as mode 755 with the group of the bucket's root.
 pub(crate) fn model<'a>(directory: &'a Inode, bucket: &'a Bucket) -> Permission<'a> {
     directory.permission().unwrap_or_else(|| {
         let root =
@@ -60,7 +63,7 @@ pub(crate) fn model<'a>(directory: &'a Inode, bucket: &'a Bucket) -> Permission<
     })
 }
 
-/// A directory that this transaction has found by its path.
+/// Looks up a directory by its id, which works only if this transaction has already found it by its path.
 fn directory(ns: &Namespace<'_>, bucket: &Bucket, id: u64) -> Result<Option<Inode>, Failure> {
     if !bucket.layout.is_tree() || !ns.has_level(FeatureLevel::INTEGRITY) {
         return Ok(None);
@@ -74,7 +77,7 @@ fn directory(ns: &Namespace<'_>, bucket: &Bucket, id: u64) -> Result<Option<Inod
     Ok(ns.directory(&row)?.filter(|it| it.object_id == id).map(Inode::Directory))
 }
 
-/// Sets the modification time of a directory that gains or loses an entry. As in Java Ozone it stays if neither has a mode.
+/// Sets the modification time of a directory that gains or loses an entry. As in Java Ozone, the time is kept if neither has inode attributes.
 pub(crate) fn touch(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,
@@ -100,7 +103,7 @@ pub(crate) fn creator<'a>(bucket: &Bucket, user: &'a str, named: &'a str) -> &'a
 pub(crate) enum NewEntry {
     File,
     Directory,
-    /// A directory in a user's trash. It is private, because it stands in for those that guarded the deleted files.
+    /// A directory in a user's trash. It is private, because it replaces the directories that protected the deleted files.
     Trash,
 }
 
@@ -143,18 +146,18 @@ pub(crate) fn take_umask(ns: &Namespace<'_>, open: &mut KeyInfo) -> Option<Umask
     umask
 }
 
-/// A key that is about to appear.
+/// A key that is about to become visible.
 #[derive(Clone, Copy)]
 pub(crate) struct NewFile<'a> {
-    /// Its full name.
+    /// The full name of the key.
     pub name: &'a str,
     /// The id of its directory, or of the last one above it that exists.
     pub directory: u64,
-    /// That of its client.
+    /// The umask of the client that wrote the key.
     pub umask: Option<Umask>,
 }
 
-/// Gives a key that is about to appear the permissions that its writer has not named.
+/// Gives a key that is about to become visible the permissions that its writer has not specified.
 pub(crate) fn complete_file(
     tx: &mut Transaction<'_, '_>,
     bucket: &Bucket,
@@ -175,7 +178,7 @@ pub(crate) fn complete_file(
     touch(tx.ns, bucket, file.directory, &key.metadata, key.modification_time)
 }
 
-/// Returns the permissions that the file may have gained.
+/// Sets the mode and owner of a new file, and returns the permissions that it may have gained over the file that it replaces.
 fn complete_mode(
     tx: &Transaction<'_, '_>,
     bucket: &Bucket,
@@ -185,8 +188,8 @@ fn complete_mode(
 ) -> Result<Permissions, Failure> {
     // The key may have been opened at a lower level.
     attributes::set(&mut key.metadata, property::KEEPS_PERMISSION, None);
-    // What an interrupted copy has left under a temporary name passes nothing on, since anyone may have put it there. For S3 it is an
-    // object like others.
+    // A file that an interrupted copy has left under a temporary name passes on no permissions, since any user may have put it there. For S3 it
+    // is an ordinary object.
     let overwritten = replaced.filter(|_| tx.is_s3 || !file.name.ends_with(COPYING));
     let target = match overwritten {
         Some(_) => None,
@@ -216,7 +219,7 @@ fn complete_mode(
         }
     };
     if !is_named && attributes::has_any(&key.metadata) {
-        // It may have the id of a file that had its name. Engines cache data by that id.
+        // The key may have taken over the object id of the file that had its name. It gets a new one, because query engines cache data by that id.
         key.object_id = Some(tx.at.object_id(0));
     }
     if let Some(former) = target.as_ref().or(overwritten) {
@@ -225,7 +228,7 @@ fn complete_mode(
     Ok(widened)
 }
 
-/// The file that Hadoop's `-put -f` or `-cp -f` will replace with the one of this name, if modes matter to it.
+/// The file that Hadoop's `-put -f` or `-cp -f` will replace with the temporary file `name`, if it has a mode or its bucket enforces modes.
 fn copy_target(
     ns: &Namespace<'_>,
     bucket: &Bucket,

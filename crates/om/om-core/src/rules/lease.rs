@@ -4,8 +4,8 @@
 //! A writer reports only the first hsync in each block, so the visible row knows all blocks with synced data but
 //! not the length of the last. Only datanodes know that.
 //!
-//! An append begins with the blocks of a closed file. They never grow, although datanodes may have more of them than the file has, as
-//! after a snapshot restore.
+//! An append begins with the blocks of a closed file. Those blocks never grow, although datanodes may hold more bytes of them than the file has,
+//! as after a snapshot restore.
 
 mod holders;
 
@@ -53,13 +53,13 @@ impl OpenKey<'_> {
         if self.is_tree { &tables::FILE } else { &tables::KEY }
     }
 
-    /// The key that its hsync has made visible.
+    /// The key that the writer's hsync has made visible.
     pub fn visible_half(&self, ns: &Namespace<'_>) -> Result<Option<KeyInfo>, DbError> {
         let Some((row, client)) = split_row(self.row) else { return Ok(None) };
         Ok(ns.get(self.keys(), row.as_bytes())?.filter(|it| open_file::writer(it) == Some(client)))
     }
 
-    /// The keys and versions that may have got blocks from it by an hsync.
+    /// The keys and versions that may have received blocks from this open key by an hsync.
     pub fn sharing_blocks(&self, ns: &Namespace<'_>) -> Result<Vec<KeyInfo>, DbError> {
         let hsynced = split_row(self.row).filter(|_| is_hsynced(self.row, self.info));
         let Some((row, client)) = hsynced else { return Ok(Vec::new()) };
@@ -80,7 +80,7 @@ impl OpenKey<'_> {
         Ok(versions.find(|it| open_file::writer(it) == open_file::writer(self.info)))
     }
 
-    /// Whether readers may see its blocks, so that it must be closed and not deleted.
+    /// Whether readers may see the blocks of this open key, so that it must be closed instead of deleted.
     pub fn is_visible(&self, ns: &Namespace<'_>) -> Result<bool, DbError> {
         // In a flat bucket, another OM implementation may have renamed the visible key, so it is assumed to exist.
         let is_assumed = !self.is_tree && !open_file::is_displaced(self.info);
@@ -117,7 +117,7 @@ pub(crate) fn growing_block<'k>(
     Ok(last.filter(|last| !open.is_some_and(|(_, open)| is_closed(&open, last))))
 }
 
-/// Keeps the reader that looks up a file with `args` from extending a closed block.
+/// Prepares a file for the reader that looks it up with `args`: hides its extended attributes, and keeps the reader from extending a closed block.
 pub(crate) fn show_to_reader(
     ns: &Namespace<'_>,
     bucket: &Bucket,

@@ -1,7 +1,7 @@
 //! The blocks with which a lease recovery closes a file: those of the visible key, and one more if it continues them without a gap.
 //!
-//! Java's client assumes that the open key lists just these. Given others, it repeats a block, skips one, or does not measure the last
-//! synced one. So it is shown only these, and the leader corrects its commit.
+//! Java's client assumes that the open key lists exactly these blocks. If it lists others, the client repeats a block, skips one, or does not
+//! measure the last synced one. So the client is shown only these blocks, and the leader corrects its commit.
 
 use om_proto::open_file::{self, Holder};
 use om_proto::{KeyArgs, KeyInfo, KeyLocation};
@@ -30,7 +30,8 @@ fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation
 /// Whether `next` may be the first block of a write that has reported nothing, such as a WebHDFS request, whose data must appear whole
 /// or not at all. A writer reports a block before it acknowledges any byte of it, so nothing that was promised is lost with it.
 fn begins_append(visible: &KeyInfo, open: &KeyInfo, [listed, next]: [&KeyLocation; 2]) -> bool {
-    // A block that Ozone's own writer has filled looks closed too, and is continued as in Java Ozone. It is listed as it was allocated.
+    // A block that Ozone's own writer has filled looks closed too, but is continued as in Java Ozone. It differs from an inherited block in that
+    // it is listed as it was allocated.
     let is_inherited =
         listed.length != next.length || listed.block_id.block_commit_sequence_id() > 0;
     visible.latest_blocks().last().is_some_and(|last| lease::is_closed(open, last))
@@ -49,7 +50,7 @@ pub(crate) fn hide_other_blocks(visible: &KeyInfo, open: &mut KeyInfo) {
     }
 }
 
-/// Takes back what the commit of a recovery adds to a closed block, or behind a block that is not full.
+/// Removes from the commit of a recovery the bytes that it adds to a closed block, and the blocks that it adds after a block that is not full.
 pub(crate) fn correct_commit(visible: &KeyInfo, open: &KeyInfo, args: &mut KeyArgs) {
     let (synced, blocks) = (visible.latest_blocks(), &mut args.key_locations);
     // The commit of a recovery that began with another file is rejected later.

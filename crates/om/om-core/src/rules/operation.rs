@@ -136,7 +136,7 @@ impl Operation {
         check_level(ns, self.level(), self.name())
     }
 
-    /// What the integrity checks at the end of its transaction allow it.
+    /// What the integrity checks at the end of the transaction allow this operation to do.
     pub(crate) fn intent(&self, request: &OmRequest) -> Intent {
         let restores = matches!(self.extended(), Some(Extended::Restore(_)));
         Intent {

@@ -25,19 +25,19 @@ pub(crate) enum Derivation<'a> {
     Replacement(ObjectOperation),
     /// A file appears in place of another, and its writer has named no mode.
     Overwrite { writer: &'a str },
-    /// Such a file appears under the temporary name from which Hadoop's shell will rename it over its predecessor.
+    /// As `Overwrite`, but the file appears under the temporary name from which Hadoop's shell will rename it over its predecessor.
     TemporaryCopy { writer: &'a str },
     /// A writer syncs or closes a file that is visible already.
     Continuation,
     /// Another user writes the S3 object `d/` of a directory without a mode.
     DirectoryObject { writer: &'a str },
-    /// A directory of a snapshot returns while it still holds newer files, and so opens for the users of neither time. If it had
-    /// another owner, it belongs to `interim_owner`, or else stays with the present one.
+    /// A directory is restored from a snapshot while it still holds newer files, so it grants only what both its old and its present mode grant.
+    /// If it had another owner, it goes to `interim_owner`, or stays with the present owner if that is `None`.
     PartialRestore { interim_owner: Option<&'a str> },
 }
 
-/// Gives `key`, which has what its writer asked for, the permissions that it takes from `former`. Returns those that it may have
-/// gained, which follows from the kind of write and not from its result.
+/// Gives `key`, which has the permissions that its writer asked for, those that it takes from `former`. Returns the permissions that it may have
+/// gained, which depend on the kind of write and not on its result.
 pub(crate) fn derive(
     bucket: &Bucket,
     key: &mut KeyInfo,
@@ -76,7 +76,7 @@ pub(crate) fn derive(
             if is_enforced && mode.map_or(former.owner_name(), |it| it.owner) == writer {
                 key.acls.clone_from(&former.acls);
             }
-            // It may replace what an earlier copy has left.
+            // The key may replace a temporary file that an earlier copy has left.
             Permissions::ALL
         }
         (Derivation::Continuation, _) => {
@@ -93,7 +93,7 @@ pub(crate) fn derive(
             Permissions::OWNER
         }
         (Derivation::PartialRestore { interim_owner }, now) => {
-            let (mode, owner) = of_two_times(mode_of(key), now, interim_owner);
+            let (mode, owner) = interim_mode_and_owner(mode_of(key), now, interim_owner);
             if owner.is_some() || now.is_some() {
                 key.owner_name = owner.or_else(|| former.owner_name.clone());
             }
@@ -103,15 +103,15 @@ pub(crate) fn derive(
     }
 }
 
-/// Records that a file with a new id has all permissions of the one that it replaces. What is later taken from it thus stays revoked
-/// if a restore brings back the former one.
+/// Records that a file with a new id has all permissions of the file that it replaces. A permission that is later revoked from the new file thus
+/// stays revoked if a restore brings back the former one.
 pub(crate) fn note_origin(key: &mut KeyInfo, former: &KeyInfo) {
     let [mode, former_mode] =
         [&*key, former].map(|it| attributes::get(&it.metadata, property::PERMISSION));
-    let is_heir = key.object_id != former.object_id
+    let has_inherited = key.object_id != former.object_id
         && mode.is_some()
         && (mode, &key.acls) == (former_mode, &former.acls);
-    if is_heir {
+    if has_inherited {
         attributes::set_origin(key, attributes::origin(former));
     }
 }
@@ -132,8 +132,8 @@ fn keep_metadata(key: &mut KeyInfo, former: &KeyInfo, name: &str) {
     }
 }
 
-/// The stored mode of a [`Derivation::PartialRestore`], and the interim owner if the directory gets that.
-fn of_two_times(
+/// The stored mode of a [`Derivation::PartialRestore`], and the interim owner if the directory goes to that user.
+fn interim_mode_and_owner(
     then: Option<Permission<'_>>,
     now: Option<Permission<'_>>,
     interim_owner: Option<&str>,
@@ -150,12 +150,12 @@ fn of_two_times(
     (mode, owner.map(str::to_owned))
 }
 
-/// The permission of a directory that holds the files of two times: `now`, without what `then` denied to anyone but the owner.
+/// The permission of a directory that holds both restored and newer files: `now`, without what `then` denied to users other than the owner.
 fn narrowed<'a>(now: Permission<'a>, then: Permission<'_>) -> Permission<'a> {
     let granted = if (now.group, now.acl) == (then.group, then.acl) {
         then.mode & 0o77
     } else if then.entries().all(|entry| entry.is_default) {
-        // The classes have other members now, so only what both had is safe.
+        // The group or the ACL has changed, so it is only safe to grant what both the group and the others had.
         (then.mode >> 3 & then.mode & 0o7) * 0o11
     } else {
         0
@@ -163,7 +163,7 @@ fn narrowed<'a>(now: Permission<'a>, then: Permission<'_>) -> Permission<'a> {
     Permission { mode: now.mode & (STICKY | 0o700 | granted) | then.mode & STICKY, ..now }
 }
 
-/// What a client asks to change in so many words. The authorizer has checked that it may.
+/// The permissions that a client explicitly asks to change. The authorizer has checked that it may.
 pub(crate) fn requested(operation: &Operation, request: &OmRequest) -> Permissions {
     match operation {
         Operation::Ozone(Type::AddAcl | Type::SetAcl) => Permissions::OZONE_ACL,

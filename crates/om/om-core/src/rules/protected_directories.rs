@@ -1,7 +1,7 @@
 //! `fs.protected.directories`: directories of FSO buckets that no user can delete or rename while they have entries.
 //!
-//! The leader checks its own setting before it logs a request. A directory can fill before the entry is applied, so the entry names those
-//! that it may remove, and apply checks them again without depending on the setting.
+//! The leader checks its own setting before it logs a request. A directory can gain entries before the log entry is applied. So the log entry
+//! names the protected directories that it may remove, and apply checks them again without depending on the setting.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ProtectedDirectories {
-    /// Without outer slashes.
+    /// The protected paths, without leading and trailing slashes.
     paths: Vec<String>,
     /// `dfs.protected.subdirectories.enable`.
     pub includes_subdirectories: bool,
@@ -86,7 +86,7 @@ impl ProtectedDirectories {
         for name in names {
             let name = bucket.key_name(name);
             let name = name.trim_matches('/');
-            // The trash has to be emptied also below a protected `/user`.
+            // The trash must be emptied even if it is below a protected `/user`.
             let is_trash = name.split('/').any(|it| it == TRASH);
             for &directory in &protected {
                 let (kind, guarded) = if directory == name {
@@ -151,7 +151,7 @@ pub(crate) fn check(
     if rules.protected.paths.is_empty() {
         return Ok(Vec::new());
     }
-    // A restore checks its own deletions, since only it knows which of its names they are.
+    // A restore checks its own deletions, since only it knows which of its names are deleted.
     if let Some(Extended::Restore(restore)) = operation.extended() {
         let names = restore.names.iter().map(String::as_str).filter(|name| !name.is_empty());
         return rules.protected.concerned(
@@ -239,7 +239,8 @@ fn removed_trees<'a>(
                 args.keys.iter().map(String::as_str).collect(),
             ))
         }
-        // It would fail anyway. A recursive deletion tries it first, and so learns that it must not begin.
+        // Deleting a bucket with entries would fail anyway. But a recursive deletion sends this request first, and learns from the denial that
+        // it must not begin.
         Operation::Ozone(Type::DeleteBucket) if request.s3_authentication.is_none() => {
             let body = request.delete_bucket_request.as_ref()?;
             one(&body.volume_name, &body.bucket_name, "")

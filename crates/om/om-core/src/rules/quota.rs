@@ -20,7 +20,7 @@ use crate::rows::tables;
 
 /// The quota value that means no limit.
 pub const UNLIMITED: i64 = -1;
-/// While block volumes free space, they may exceed a quota by an eighth and by this.
+/// While block volumes free space, they may exceed a quota by one eighth of it plus this amount.
 const DISK_RESERVE: Amount = Amount { bytes: 512 << 20, names: 4_096 };
 
 /// The limit that a quota of a bucket or directory sets for a request. `reserve` is its part of [`DISK_RESERVE`].
@@ -135,7 +135,7 @@ fn has_snapshots(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<bool, Failur
     Ok(ns.has_snapshots() && ns.cache().snapshots.read()?.chain(&below).next().is_some())
 }
 
-/// Edits the account of the bucket that `is_wanted`; `None` outside apply, or if the bucket is gone.
+/// Edits the account of the bucket that `is_wanted` accepts; `None` outside apply, or if the bucket is gone.
 fn with_account<T>(
     ns: &Namespace<'_>,
     is_wanted: impl Fn(&Bucket) -> bool,
@@ -145,9 +145,9 @@ fn with_account<T>(
     accounts.iter_mut().find(|account| is_wanted(&account.bucket)).map(edit)
 }
 
-/// Changes the pending usage of the bucket that `is_wanted`. Only [`crate::rules::reclaim`] calls this.
+/// Changes the pending usage of the bucket that `is_wanted` accepts. Only [`crate::rules::reclaim`] calls this.
 ///
-/// It is not derived from rows, because part of the deletion queue may be in the checkpoints of Java Ozone's snapshots.
+/// The pending usage is not derived from rows, because part of the deletion queue may be in the checkpoints of Java Ozone's snapshots.
 pub(crate) fn add_pending(ns: &Namespace<'_>, is_wanted: impl Fn(&Bucket) -> bool, amount: Amount) {
     with_account(ns, is_wanted, |account| {
         let before = account.pending.unwrap_or_else(|| Amount::pending(&account.bucket.info));

@@ -11,7 +11,7 @@
 //! ```
 //! The leader authorizes a request after prepare and before logging it; followers only apply.
 //! `guards.rs` lists how each request type is authorized, and [`needs()`] what ACLs have to grant.
-//! Following a link requires READ on it ([`check_links`]); `links.rs` says what a link lends.
+//! Following a link requires READ on it ([`check_links`]); `links.rs` defines when a link passes on its owner's rights.
 
 mod batches;
 mod explain;
@@ -125,7 +125,7 @@ pub fn check(
     } else if let Some(args) =
         request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref())
     {
-        // Without ACLs, this asks only for the modes. A bucket policy could lift them.
+        // Without ACLs, this checks only the modes. That is necessary because a bucket policy could override them.
         if !caller.rules.acls_enforced {
             require(
                 &[needs::on_bucket(&args.volume_name, &args.bucket_name, Right::WriteAcl)],
@@ -146,7 +146,8 @@ pub fn check(
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
 }
 
-/// An S3 gateway needs a bucket's policy for each request, which Java's gateway does not. So no Ranger policy is expected to allow that.
+/// Whether an S3 gateway looks up a bucket on its own behalf. It needs the bucket's policy for each request, unlike Java's gateway, so no Ranger
+/// policy is expected to allow the lookup.
 fn is_lookup_of_gateway(request: &OmRequest, caller: &Caller<'_>) -> bool {
     request.cmd_type() == Type::InfoBucket
         && request.client_id.starts_with(om_proto::guards::BUCKET_LOOKUP)
@@ -191,7 +192,8 @@ pub(crate) fn lacks_admin_rights(ns: &Namespace<'_>, caller: &Caller<'_>) -> Res
                     .any(|(_, it)| is_enforced(it))))
 }
 
-/// The error for a write that prepare has rejected. Where modes deny it, that must not show which names exist.
+/// Returns the error for a write that prepare has rejected. If modes deny the write, the denial replaces `failure`, which could reveal which
+/// names exist.
 pub(crate) fn denial_or(
     failure: Failure,
     operation: &Operation,
@@ -227,8 +229,8 @@ pub fn check_read(
     gate.pass(&needs::on_path(args, Right::Read).of_version(args))
 }
 
-/// Authorizes a commit that is logged together with the `CreateKey` that opens it, whose links are resolved. ACLs, policies and modes
-/// allow it if they have allowed that, but Ranger has another access for it.
+/// Authorizes a commit that is logged together with the `CreateKey` that opens it, whose links are resolved. ACLs, policies and modes allow the
+/// commit if they have allowed the `CreateKey`, but Ranger requires a separate access type for it.
 ///
 /// # Errors
 /// As [`check`].
@@ -260,7 +262,7 @@ pub(crate) fn check_not_denied(
     Ok(())
 }
 
-/// Whether no mode in the bucket binds the caller.
+/// Whether the caller is exempt from all modes in the bucket.
 pub(crate) fn is_superuser(
     bucket: &Bucket,
     ns: &Namespace<'_>,
@@ -309,7 +311,7 @@ pub fn check_readable(
     )
 }
 
-/// Authorizes a call of a NameNode in the order of [`check`], but the handler's `run` asks for the modes itself.
+/// Authorizes a call of a NameNode in the order of [`check`], except that the handler's `run` checks the modes itself.
 pub(crate) fn authorize<'n, T>(
     needs: impl FnOnce() -> Result<Vec<Need<'n>>, Failure>,
     bucket: &Bucket,
@@ -332,7 +334,7 @@ pub(crate) fn authorize<'n, T>(
             Ok(is_for_modes)
         });
         match &passed {
-            // The handler has HDFS's words for a missing key.
+            // The handler reports a missing key with HDFS's message, so its error takes precedence.
             Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => {
                 missing = passed
             }
@@ -352,7 +354,7 @@ pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
     Gate::new(ns, caller).is_some_and(|gate| gate.standing(Right::Write) == Some(false))
 }
 
-/// Rejects a disabled user where ownership alone would admit them, and so no policy is asked.
+/// Rejects a disabled user where ownership alone would admit them, and no policy would be evaluated.
 pub(crate) fn check_enabled(
     volume: &str,
     ns: &Namespace<'_>,
@@ -493,8 +495,8 @@ fn check_reserved(
     Ok(())
 }
 
-/// Keeps a user from becoming an owner in a single account, who would have rights that no policy can take back. A link always belongs to
-/// its creator.
+/// Keeps a user from becoming an owner in a single account, since an owner has rights that no policy can revoke. That includes creating a link,
+/// which always belongs to its creator.
 fn check_account_owners(
     request: &OmRequest,
     ns: &Namespace<'_>,
@@ -552,7 +554,7 @@ pub(crate) fn require(
         .map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.pass(need)))
 }
 
-/// [`check_links`] for such permissions.
+/// [`check_links`] for permissions that a handler has determined.
 pub(crate) fn require_links(
     needs: &[Need<'_>],
     ns: &Namespace<'_>,

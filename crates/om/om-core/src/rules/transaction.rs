@@ -7,7 +7,7 @@ use crate::namespace::{At, Namespace};
 use crate::rules::extension::Extension;
 use crate::rules::snapshots::checkpoints::CheckpointEffect;
 
-/// An entry of the log while it is applied.
+/// The context in which a handler applies one log entry.
 pub struct Transaction<'a, 'n> {
     /// The Raft term and index of the entry.
     pub at: At,

@@ -19,9 +19,9 @@ use crate::rules::conversion::runs;
 use crate::rules::{epoch, limits, object_model};
 use om_proto::inode::property;
 
-/// The most blocks of a file that a concat makes, and below feature level 6 that an append does.
+/// The maximum number of blocks in the result of a concat, and below feature level 6 also for an append.
 pub(in crate::command) const BLOCKS_MAX: usize = 10_000;
-/// The most for an append to a file whose small blocks are merged.
+/// The maximum number of blocks for an append to a file whose small blocks are merged.
 const MERGED_BLOCKS_MAX: usize = 100_000;
 
 pub(in crate::command) fn prepare(
@@ -161,7 +161,7 @@ fn is_of(name: &str, properties: &[Property]) -> bool {
     Property::of_metadata(name).is_some_and(|property| properties.contains(&property))
 }
 
-/// Completes the key that an append commits. Only new bytes make it lose what describes the old ones.
+/// Completes the key that an append commits. The ETag, checksums and parts are removed only if the append has added bytes.
 pub(in crate::command) fn settle_content(file: &mut KeyInfo, before: &KeyInfo) {
     let [blocks, old] = [&*file, before].map(|it| it.latest_blocks().iter().map(key::block_of));
     if file.data_size == before.data_size && blocks.eq(old) {

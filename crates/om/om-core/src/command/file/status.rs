@@ -26,7 +26,7 @@ pub(crate) fn read(
             return Err(super::not_found(&bucket, &name));
         };
         attributes::hide_xattrs(&mut key);
-        // The blocks of a status get tokens, but modes show it to users who may not read the file.
+        // The blocks in a status get tokens, but modes show the status also to users who may not read the file. Those users get no blocks.
         if !is_folder
             && attributes::is_enforced(&bucket.info)
             && rights::check_read(args, ns, caller).is_err()

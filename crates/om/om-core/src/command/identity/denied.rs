@@ -1,5 +1,5 @@
-//! Rejects a Deny in a trust, role or named policy that names a user, role or provider that does not exist, and one in a
-//! named policy that cannot apply to a role that it is attached to.
+//! Rejects Deny statements that could never take effect: one in a trust, role or named policy that names a user, role or provider that does not
+//! exist, and one in a named policy that cannot apply to a role that the policy is attached to.
 
 use om_proto::identity::record::Kind;
 use om_proto::identity::{Action, Entry, Holder, holder, provider_name};
@@ -60,7 +60,7 @@ fn check_holders(name: &str, document: &str, ns: &Namespace<'_>) -> Result<(), F
     holders.iter().try_for_each(|holder| check_holder(name, document, holder))
 }
 
-/// A Deny on a condition key that only users have would never apply to a role.
+/// Rejects a policy that is not valid for the role that holds it. A Deny on a condition key that only users have would never apply to a role.
 fn check_holder(name: &str, document: &str, holder: &Holder) -> Result<(), Failure> {
     if !matches!(holder.kind, Some(holder::Kind::Role(_))) {
         return Ok(());

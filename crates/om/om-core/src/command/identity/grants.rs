@@ -30,7 +30,7 @@ use crate::rules::identities::{self, ROLE};
 use crate::rules::operation::Operation;
 use crate::rules::rights::users;
 
-/// The search of the objects ends after so many rows, which take a few seconds.
+/// The maximum number of rows that the search of the objects reads, which takes a few seconds.
 const ROWS_SEARCHED_MAX: usize = 5_000_000;
 /// The tables whose rows have an owner or an ACL. An incomplete upload has an open key.
 const OBJECT_SLOTS: [usize; 8] = [
@@ -51,10 +51,10 @@ pub fn delegated_user(operation: &Operation) -> Option<&str> {
     (change.creates_user && !change.updates).then_some(user.name.as_str())
 }
 
-/// Rejects a [`delegated_user`] whose name has rights on an object. It reads all objects.
+/// Rejects a [`delegated_user`] whose name has rights on an object. The search scans all objects.
 ///
 /// # Errors
-/// PERMISSION_DENIED, also if the objects are too many, except in a single account: there they give an access key no rights.
+/// PERMISSION_DENIED, also if there are too many objects to search. That is no error in a single account, where objects give an access key no rights.
 pub fn check_objects(name: &str, ns: &Namespace<'_>, rules: &Rules) -> Result<(), Failure> {
     check_first_objects(ROWS_SEARCHED_MAX, name, ns, rules)
 }

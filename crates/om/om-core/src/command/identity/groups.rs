@@ -68,7 +68,7 @@ pub(super) fn page(ns: &Namespace<'_>, after: &str, count: usize) -> Result<Vec<
     names.into_iter().take(count).filter_map(group).collect()
 }
 
-/// The row of a group, which it gets now if it has none. `creates` allows a group that does not exist.
+/// Returns the row of a group, or a new one if the group has none. `creates` allows a group that does not exist.
 pub(super) fn row(
     ns: &Namespace<'_>,
     name: &str,
@@ -101,7 +101,7 @@ pub(super) fn create(
     Ok(())
 }
 
-/// Members would be in a later group of the same name.
+/// Deletes a group. One with members is rejected, because they would become members of a later group of the same name.
 pub(super) fn delete(name: &str, ns: &mut Namespace<'_>) -> Result<(), Failure> {
     let group = existing(ns, name)?;
     if let Some(member) = group.members.first() {

@@ -17,13 +17,13 @@ use crate::rows::tables;
 use crate::rules::identities::{self, KEY};
 use crate::rules::{Rules, rights};
 
-/// Of one user. A new key replaces an expired one at this limit.
+/// The maximum number of additional keys of one user. At this limit, a new key replaces an expired one.
 const KEYS_MAX: usize = 100;
-/// Of one user. A further login ends the oldest.
+/// The maximum number of login keys of one user. At this limit, a further login removes an expired key, or else the oldest.
 const LOGIN_KEYS_MAX: usize = 32;
 
-/// Users manage their own keys, unless one of their policies denies it. A Deny that depends on the connection holds, unless a gateway,
-/// which knows that, has evaluated it.
+/// Authorizes an action on a user's keys. Users manage their own keys, unless one of their policies denies it. A Deny with a condition on the
+/// connection is assumed to apply, unless a gateway, which knows the connection, has evaluated it.
 pub(crate) fn authorize(
     action: &str,
     user: &str,
@@ -73,7 +73,8 @@ pub(super) fn sessions_ended(records: &[User]) -> u64 {
     records.iter().map(|it| it.sessions_ended).max().unwrap_or_default()
 }
 
-/// What a key signs with, which for the `text` of a session is more than its secret. `None` if its user is disabled under any name.
+/// The secret with which a key signs `text`; `None` if its user is disabled under any name. For the text of a session, the secret includes the
+/// time at which the user's sessions were last ended.
 pub(crate) fn signing_secret(
     ns: &Namespace<'_>,
     rules: &Rules,
@@ -82,7 +83,7 @@ pub(crate) fn signing_secret(
 ) -> Result<Option<String>, Failure> {
     let records = rights::users::all_records(ns, rules, &key.user)?;
     let ended = sessions_ended(&records);
-    // Apply has removed the login keys of only one name.
+    // Ending the sessions has removed the login keys of only one of the user's names, so the older ones of other names are rejected here.
     if records.iter().any(|it| it.is_disabled) || key.is_for_login && key.created < ended {
         return Ok(None);
     }
@@ -157,7 +158,7 @@ pub(super) fn create(
         ns.put(&tables::S3_SECRET, key.id.into_bytes(), &secret);
         return Ok(());
     }
-    // An update must not bring back a key that was disabled.
+    // An update must not enable a key that was disabled.
     (key.created, key.is_disabled, key.last_used) = old
         .as_ref()
         .map_or((now, false, None), |old| (old.created, old.is_disabled, old.last_used));
@@ -214,7 +215,7 @@ pub(super) fn update(change: &KeyChange, ns: &mut Namespace<'_>) -> Result<(), F
     Ok(())
 }
 
-/// A key that was deleted meanwhile is no error.
+/// Records the time at which a key was last used. A key that was deleted meanwhile is ignored.
 pub(super) fn record_use(id: &str, now: u64, ns: &mut Namespace<'_>) -> Result<(), Failure> {
     let Some(key) = identities::key(ns, id)? else { return Ok(()) };
     let last_used = key.last_used.max(Some(now));
@@ -227,7 +228,7 @@ pub(super) fn record_use(id: &str, now: u64, ns: &mut Namespace<'_>) -> Result<(
     Ok(())
 }
 
-/// The user stays, also without a key.
+/// Deletes an access key. The user remains, even without any key.
 pub(super) fn delete(change: &KeyChange, ns: &mut Namespace<'_>) -> Result<(), Failure> {
     let (mut user, key) = existing(change, ns)?;
     if key.id == user.name {

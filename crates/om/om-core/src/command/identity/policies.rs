@@ -14,7 +14,7 @@ use crate::namespace::Namespace;
 use crate::rows::tables::IDENTITY;
 use crate::rules::identities::{self, POLICY, ROLE, named_policies};
 
-/// The leader's verdict goes into the log, because another release may validate differently.
+/// Validates a policy version on the leader. The result goes into the log entry, because another release may validate differently.
 fn validate(version: &mut PolicyVersion) -> Result<(), Failure> {
     let for_all = s3_policy::validate_user_policy(&version.document);
     let is_only_for_roles = for_all.is_err();
@@ -95,7 +95,7 @@ pub(super) fn page(
     names.into_iter().take(count).map(whole).collect()
 }
 
-/// Returns the number of the version.
+/// Adds a version, and returns its number.
 fn add_version(policy: &mut NamedPolicy, version: PolicyVersion, now: u64) -> Result<u32, Failure> {
     let number =
         policy.last_version.checked_add(1).filter(|_| policy.versions.len() < POLICY_VERSIONS_MAX);
@@ -113,7 +113,7 @@ fn is_only_for_roles(policy: &NamedPolicy) -> bool {
     policy.version(policy.default_version).is_some_and(|version| version.is_only_for_roles)
 }
 
-/// A Deny on a condition key that only roles have would never apply to another holder.
+/// Rejects a policy that is only for roles if the holder is no role. A Deny on a condition key that only roles have would never apply to it.
 fn check_fits(policy: &NamedPolicy, holder: &Holder) -> Result<(), Failure> {
     if is_only_for_roles(policy) && !matches!(holder.kind, Some(holder::Kind::Role(_))) {
         return Err(invalid(format!(
@@ -194,7 +194,7 @@ pub(super) fn update(
     store(policy, ns)
 }
 
-/// Its holders would lose a Deny unnoticed, and gain a later policy of the same name.
+/// Deletes a policy. An attached one is rejected, because its holders would silently lose a Deny, and gain a later policy of the same name.
 pub(super) fn delete(name: &str, ns: &mut Namespace<'_>) -> Result<(), Failure> {
     if let [first, others @ ..] = &changeable(whole(ns, name)?)?.holders[..] {
         let more =

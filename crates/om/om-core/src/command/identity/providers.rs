@@ -11,9 +11,9 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rules::identities::{self, PROVIDER, SESSIONS};
 
-/// With its client ids, keys and certificates.
+/// The maximum encoded size of a provider, including its client ids, keys and certificates.
 const BYTES_MAX: usize = 64 << 10;
-/// As in OpenID Connect Core, section 2.
+/// The maximum length of a subject, as in OpenID Connect Core, section 2.
 const SUBJECT_BYTES_MAX: usize = 255;
 
 pub(super) fn check_client_ids(ids: &[String]) -> Result<(), Failure> {
@@ -84,7 +84,7 @@ pub(super) fn update(change: ProviderChange, ns: &mut Namespace<'_>) -> Result<(
     store(provider, ns)
 }
 
-/// The row stays, because the secrets of later sessions depend on it.
+/// Ends the sessions of a person. The row that records this is kept for good, because the secrets of later sessions depend on it.
 pub(super) fn end_sessions(
     person: &WebIdentity,
     now: u64,

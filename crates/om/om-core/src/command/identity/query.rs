@@ -18,12 +18,12 @@ use crate::rows::tables::IDENTITY;
 use crate::rules::identities::{self, DELETED_ROLE, PROVIDER, ROLE, named_policies};
 use crate::rules::rights::users;
 
-/// The most users, groups, policies, roles or providers in a response.
+/// The maximum number of users, groups, policies, roles or providers in a response.
 const PAGE_MAX: usize = 100;
-/// A page of groups or policies ends with the one that exceeds it.
+/// A page of groups or policies ends with the item that takes it to this size.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 const SIGNERS_MAX: usize = 8;
-/// The values of a claim, such as groups, most of which name no policy.
+/// The maximum number of values of a claim, such as a list of groups. Most of them name no policy.
 const CLAIMED_NAMES_MAX: usize = 1000;
 
 /// Answers a query. The response has no secret.
@@ -112,7 +112,7 @@ fn attached(ns: &Namespace<'_>, role: &Role) -> Result<Vec<Entry>, DbError> {
     role.attached_policies.iter().map(|name| named_policies::resolve(ns, name, None)).collect()
 }
 
-/// Those of the names that are named policies, with their documents.
+/// Returns the named policies among `names`, with their documents.
 fn claimed(ns: &Namespace<'_>, names: &[String]) -> Result<Vec<Entry>, Failure> {
     if names.len() > CLAIMED_NAMES_MAX {
         return Err(invalid(format!("A session can name at most {CLAIMED_NAMES_MAX} policies")));
@@ -144,7 +144,8 @@ fn usable_key(id: &str, ns: &Namespace<'_>, now: u64) -> Result<AccessKey, Failu
     }
 }
 
-/// The response has the keys, roles and providers among the signers, in their order, and as a user the person behind a provider's token.
+/// Computes a signature with a chain of signers. The response lists the keys, roles and providers among them in their order, and has the person
+/// behind a provider's token as a user.
 fn sign(
     signing: &Signing,
     ns: &Namespace<'_>,

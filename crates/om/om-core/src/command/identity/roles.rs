@@ -12,7 +12,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rules::identities::{self, DELETED_ROLE, ROLE};
 
-/// What the encryption of a role's secret is bound to.
+/// The name to which the encryption of a role's secret is bound.
 pub(super) fn sealed_for(name: &str) -> String {
     s3_policy::roles::principal(&name.to_ascii_lowercase())
 }

@@ -1,4 +1,4 @@
-//! Users apart from their access keys.
+//! Creates, changes and deletes users. Their access keys are in `keys.rs`.
 
 use om_proto::Status;
 use om_proto::identity::{self, User, UserChange};
@@ -11,7 +11,7 @@ use crate::rows::tables;
 use crate::rules::identities::{self, KEY};
 use crate::rules::rights;
 
-/// Rejects a name for a new user that roles act under.
+/// Rejects the name of a new user if it has the prefix under which roles act.
 pub(crate) fn check_unreserved(name: &str) -> Result<(), Failure> {
     match name.starts_with(s3_policy::roles::PREFIX) {
         true => Err(invalid(format!(
@@ -44,7 +44,8 @@ pub(super) fn prepare_change(change: &UserChange, caller: &Caller<'_>) -> Result
     check_tags(&change.tags)
 }
 
-/// No policy binds an administrator at the Ozone Manager, so a disabled one could do everything, and enable themself.
+/// The error for disabling an administrator. No policy applies to administrators at the Ozone Manager, so a disabled one could still do
+/// everything, including enabling the user again.
 fn administrator_is_exempt(name: &str) -> Failure {
     invalid(format!(
         "{name} is an administrator, and so cannot be disabled. First take the name out of ozone.administrators and \

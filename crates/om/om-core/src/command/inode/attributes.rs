@@ -1,4 +1,4 @@
-//! The changes that edit one row: mode, owner, times, ACL, extended attributes, quota, and the bucket's switch.
+//! The changes that edit one row: mode, owner, times, ACL, extended attributes, quota, and whether a bucket enforces permissions.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ use crate::rules::quota::directories::quota_of;
 use crate::rules::rights::denied;
 use crate::rules::{implicit_directories, inheritance};
 
-/// What an inode without a mode starts with. Its Ozone ACL may have kept it private, so a `chown` alone must not publish it.
+/// The permission from which the first edit of an inode without a mode starts. Its Ozone ACL may have kept it private, so a `chown` alone must
+/// not make it public.
 pub(super) fn initial_permission(inode: &Inode, bucket: &Bucket, caller: &Caller<'_>) -> String {
     let (owner, inherited) =
         (inode.ozone_owner().unwrap_or(caller.user), inheritance::model(inode, bucket).group);
@@ -84,7 +85,7 @@ impl Call<'_> {
 }
 
 impl Edit<'_, '_, '_> {
-    /// Writes an inode back as a new generation. An implicit directory stays from now on.
+    /// Writes an inode back as a new generation. An implicit directory becomes an explicit one.
     pub(super) fn put_edited(&mut self, mut inode: Inode) {
         let (owner, index) = (inode.permission().map(|it| it.owner.to_owned()), self.tx.at.index);
         match &mut inode {

@@ -49,10 +49,11 @@ impl Call<'_> {
         Ok(path)
     }
 
-    /// The leader converts the files of a concat if only some are erasure-coded.
+    /// Whether `file` can be joined to the `earlier` files of a concat. If only some are erasure-coded, the leader converts them, so only files
+    /// of the same kind must have equal replication configs.
     fn can_join(&self, earlier: &[InodePath], file: &KeyInfo) -> bool {
-        let is_like = |it: &&KeyInfo| {
-            it.ec_replication_config.is_some() == file.ec_replication_config.is_some()
+        let is_like = |other: &&KeyInfo| {
+            other.ec_replication_config.is_some() == file.ec_replication_config.is_some()
                 || !self.ns.has_level(FeatureLevel::ACCOUNT)
         };
         let like = earlier.iter().filter_map(InodePath::file).find(is_like);
@@ -126,7 +127,8 @@ impl Call<'_> {
 }
 
 impl Edit<'_, '_, '_> {
-    /// References to blocks are counted from the next transaction on, so the client has to send its change again.
+    /// Begins the migration of the bucket's snapshots. References to blocks are counted only from the next transaction on, so the client has to
+    /// retry its change.
     pub(super) fn begin_migration(&mut self) -> Result<(), Failure> {
         snapshots::migration::begin(self.tx, &self.bucket)?;
         let message = "The bucket has begun to convert its snapshots; retry the request";
@@ -167,7 +169,7 @@ impl Edit<'_, '_, '_> {
             is_cut
         }));
         if !cut.is_empty() {
-            // It is queued as a file of its own, because the file keeps its id.
+            // The removed blocks are queued for deletion under a new object id, because the file keeps its own.
             let (id, data_size) = (self.tx.at.object_id(0), key::length_of(&cut));
             let (key_name, key_location_list) = (path.name.clone(), vec![location_list(0, cut)]);
             let tail = KeyInfo {
@@ -208,7 +210,7 @@ impl Edit<'_, '_, '_> {
             crate::command::key::open::append(&mut file, source.latest_blocks().to_vec());
             self.tx.ns.remove(&tables::FILE, self.bucket.row_of(source));
         }
-        // An OM restore may have taken bytes from the file that these now replace.
+        // The growth ends here: a restore of the OM may have cut bytes from the file, and the joined blocks then take their place.
         attributes::set(&mut file.metadata, property::GROWTH, None);
         key::set_metadata(&mut file, property::CONCATENATED, &self.tx.at.index.to_string());
         inheritance::touch(

@@ -72,7 +72,7 @@ impl Call<'_> {
     }
 }
 
-/// The `CreateFileRequest` to log with a change. Of the client's, only the replication config counts.
+/// Returns the `CreateFileRequest` to log with a change. Only the replication config is taken from the one that the client has sent.
 pub(super) fn prepare(
     change: &mut Change,
     sent: Option<Box<CreateFileRequest>>,
@@ -108,7 +108,8 @@ pub(super) fn prepare(
 }
 
 impl Edit<'_, '_, '_> {
-    /// New directories pass on the group and the default ACL that they inherit, so the last existing one decides for all.
+    /// The metadata with the permission of a new inode. New directories pass on the group and the default ACL that they inherit, so the last
+    /// existing directory decides for the whole path.
     fn inherited(
         &self,
         path: &InodePath,
@@ -128,7 +129,7 @@ impl Edit<'_, '_, '_> {
         }]
     }
 
-    /// Without a `creation`, they get the mode of the directory above them.
+    /// Creates the missing parents of a path. Without a `creation`, they get the mode of the directory above them.
     fn create_parents(
         &mut self,
         path: &InodePath,
@@ -172,7 +173,7 @@ impl Edit<'_, '_, '_> {
         walk.put_folder(self.tx.ns, &self.bucket, user, &args, &metadata, self.tx.at)
     }
 
-    /// With a lease, the file is left as a first hsync leaves it. An overwrite is a new inode.
+    /// Opens a new file. With a lease, the file is left as a first hsync leaves it. An overwrite creates a new inode.
     pub(super) fn create(
         &mut self,
         path: &InodePath,

@@ -19,7 +19,7 @@ use crate::rules::{epoch, lease};
 
 const CLIENT_NAME_BYTES_MAX: usize = 512;
 
-/// The leader's part of a new lease.
+/// Validates a new lease on the leader, and schedules the search for its expiry.
 pub(super) fn grant(lease: &Lease, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
     if !caller.rules.hsync {
         let message = "Writing over hdfs:// and appending require ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
@@ -35,12 +35,12 @@ pub(super) fn grant(lease: &Lease, ns: &Namespace<'_>, caller: &Caller<'_>) -> R
     Ok(())
 }
 
-/// Whether no other gateway can continue an open key, because stripes may wait in the memory of this one.
+/// Whether an open key is bound to its gateway: no other can continue it, because stripes may be buffered in that gateway's memory.
 fn is_bound(open: &KeyInfo) -> bool {
     attributes::lacks_hsync(open) && key::blocks(open).next().is_some()
 }
 
-/// Answers [`om_proto::inode::Question::Writer`]. The lease is all the permission that this needs.
+/// Answers [`om_proto::inode::Question::Writer`]. The user needs no permission other than holding the lease.
 pub(super) fn writer(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -58,7 +58,7 @@ pub(super) fn writer(
 }
 
 impl Call<'_> {
-    /// KEY_UNDER_LEASE_RECOVERY tells the gateway to recover the lease, and to try again.
+    /// Rejects a file that is open for writing. KEY_UNDER_LEASE_RECOVERY tells the gateway to recover the lease and retry.
     pub(super) fn check_closed(&self, path: &InodePath, verb: &str) -> Result<(), Failure> {
         let file = existing_file(path)?;
         if open_file::writer(file).is_none() {
@@ -107,15 +107,15 @@ impl Call<'_> {
         Ok(path)
     }
 
-    /// The lease is all the permission that this needs.
+    /// Checks that the client may resume its file. It needs no permission other than holding the lease.
     pub(super) fn check_resume(&self, name: &str, resume: &Resume) -> Result<InodePath, Failure> {
         let path = InodePath::resolve(self.ns, self.bucket, name)?;
         let Some(file) = path.file().filter(|it| it.object_id() == resume.id) else {
             return rejected(Status::FileNotFound, format!("File does not exist: {path}"));
         };
-        let is_held = Holder::of(file).is_some_and(|it| {
-            (it.user, it.client) == (self.user, &resume.client)
-                && [0, it.epoch].contains(&resume.lease_epoch)
+        let is_held = Holder::of(file).is_some_and(|holder| {
+            (holder.user, holder.client) == (self.user, &resume.client)
+                && [0, holder.epoch].contains(&resume.lease_epoch)
         });
         let open = lease::open_half(self.ns, self.bucket, file)?;
         let writer = open_file::writer(file).unwrap_or_default();
@@ -126,7 +126,7 @@ impl Call<'_> {
                 format!("No lease on {path}: it is not open for writing by {:.512}", resume.client),
             );
         };
-        // Only the leader checks this, so that older members apply the same.
+        // Only the leader checks this, so that apply has the same result on older members.
         if let Some(holder) =
             Holder::of(file).filter(|_| resume.is_first_block && self.leader.is_some())
         {
@@ -180,17 +180,17 @@ impl Edit<'_, '_, '_> {
         append::apply(&request, self.tx)
     }
 
-    /// The open key gets another client id, so the previous gateway can neither allocate nor commit. The new one then finalizes the
-    /// last block as a lease recovery does.
+    /// Hands an open file over to another gateway. The open key gets a new client id, so the previous gateway can neither allocate nor commit.
+    /// The new gateway then finalizes the last block as a lease recovery does.
     pub(super) fn resume(&mut self, path: &InodePath, resume: &Resume) -> Result<(), Failure> {
         let mut file = existing_file(path)?.clone();
         let Some((row, mut open)) = lease::open_half(self.tx.ns, &self.bucket, &file)? else {
             return super::conflict(path);
         };
-        let holder = Holder::of(existing_file(path)?).map(|it| {
-            let is_new_stream = resume.is_first_block && it.start == file.data_size;
-            let epoch = if is_new_stream { self.tx.at.index } else { it.epoch };
-            Holder { epoch, gateway: resume.gateway, ..it }
+        let holder = Holder::of(existing_file(path)?).map(|former| {
+            let is_new_stream = resume.is_first_block && former.start == file.data_size;
+            let epoch = if is_new_stream { self.tx.at.index } else { former.epoch };
+            Holder { epoch, gateway: resume.gateway, ..former }
         });
         for half in [&mut file, &mut open] {
             holder.iter().for_each(|it| it.write_to(&mut half.metadata));

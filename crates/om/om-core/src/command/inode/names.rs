@@ -99,9 +99,12 @@ impl Call<'_> {
     }
 }
 
-/// Takes the file out of an existing path, under its full name.
+/// Removes the last inode from a path if it is a closed file, and returns it under its full name.
 fn take_closed_file(path: &mut InodePath) -> Option<KeyInfo> {
-    match path.inodes.pop_if(|it| it.file().is_some_and(|it| open_file::writer(it).is_none()))? {
+    match path
+        .inodes
+        .pop_if(|last| last.file().is_some_and(|file| open_file::writer(file).is_none()))?
+    {
         Inode::File(file) => Some(KeyInfo { key_name: path.name.clone(), ..*file }),
         _ => None,
     }

@@ -26,12 +26,12 @@ use crate::rules::quota::directories::quota_of;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::{self, Snapshot};
 
-/// `dfs.ls.limit`.
+/// The number of entries in a page of a listing, as in HDFS's default of `dfs.ls.limit`.
 const PAGE_ENTRIES: usize = 1000;
-/// One query counts so many children. Further directories come without their number.
+/// The maximum number of children that one query counts. Further directories are returned without a count.
 const COUNTED_CHILDREN_MAX: u32 = 100_000;
 
-/// Answers a query. [`Query::needs_flush`] is the caller's matter.
+/// Answers a query. The caller must flush first if [`Query::needs_flush`] says so.
 ///
 /// # Errors
 /// See the [module](super).
@@ -118,7 +118,7 @@ fn read_path(
     Ok(reply)
 }
 
-/// An inode without a mode is shown as `ofs://` shows it.
+/// The status of an inode. One without a mode is shown as `ofs://` shows it.
 pub(super) fn entry(inode: &Inode, user: &str) -> Entry {
     let open = Permission {
         mode: if inode.is_directory() { 0o777 } else { 0o666 },
@@ -223,7 +223,7 @@ impl Call<'_> {
         Ok((entries, !is_complete))
     }
 
-    /// `.snapshot` has no row. Each snapshot appears in it as the root.
+    /// Answers a query about `.snapshot`, which has no row. Each snapshot appears in it with the attributes of the root.
     fn snapshot_directory(&self, question: &Question) -> Result<Reply, Failure> {
         let path = self.resolve("")?;
         self.may.leaf(&path, Access::EXECUTE)?;
@@ -235,9 +235,9 @@ impl Call<'_> {
                     .into_iter()
                     .filter(|it| snapshots::is_active(it) && it.name() > after.as_str());
                 active
-                    .map(|it| Entry {
-                        name: it.name().to_owned(),
-                        modification_time: it.creation_time(),
+                    .map(|snapshot| Entry {
+                        name: snapshot.name().to_owned(),
+                        modification_time: snapshot.creation_time(),
                         ..root.clone()
                     })
                     .collect()
@@ -284,8 +284,10 @@ impl Call<'_> {
     }
 
     fn diff(&self, name: &str, diff: &Diff) -> Result<Vec<Difference>, Failure> {
-        let [from, to] = [&diff.from, &diff.to].map(|it| {
-            (!it.is_empty()).then(|| open_snapshot(self.ns, self.bucket, it)).transpose()
+        let [from, to] = [&diff.from, &diff.to].map(|snapshot| {
+            (!snapshot.is_empty())
+                .then(|| open_snapshot(self.ns, self.bucket, snapshot))
+                .transpose()
         });
         let (snapshots, mut ids) = ([from?, to?], Vec::new());
         let epochs = snapshots.each_ref().map(|it| it.as_ref().map_or(u64::MAX, Snapshot::epoch));
@@ -307,7 +309,7 @@ impl Call<'_> {
     }
 }
 
-/// A path is shown to the file's writer, and to each user who may see its status.
+/// Finds the path of an object id. It is returned to the file's writer, and to each user who may see its status.
 fn locate(
     query: &Query,
     id: u64,

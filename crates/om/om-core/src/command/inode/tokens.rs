@@ -1,6 +1,6 @@
 //! The cancelled delegation tokens of the HDFS gateways: rows of `metaTable` in the order of their expiry.
 //!
-//! A token is known by a digest of its password, so only who has it can cancel it.
+//! A token is identified by a digest of its password, so only a client that has the token can cancel it.
 
 use std::ops::ControlFlow;
 
@@ -16,9 +16,9 @@ use crate::rows::tables::META_SLOT;
 
 pub(crate) const PREFIX: &str = "#CANCELLED/";
 const DIGEST_BYTES: usize = 32;
-/// A gateway's clock may be behind the leader's.
+/// How long a row is kept after its token has expired, since a gateway's clock may be behind the leader's.
 const KEPT_AFTER_EXPIRY_MS: u64 = 86_400_000;
-/// Each cancellation removes up to so many expired rows.
+/// The maximum number of expired rows that one cancellation removes.
 const REMOVED_MAX: usize = 16;
 
 fn row(expiry: u64, digest: &[u8]) -> String {

@@ -8,10 +8,11 @@ use crate::error::Failure;
 use crate::namespace::inodes::Inode;
 use crate::rules::rights::denied;
 
-/// HDFS's defaults for one inode, and for the name and value of one attribute.
+/// HDFS's default for the number of attributes of one inode.
 const COUNT_MAX: usize = 32;
+/// HDFS's default for the size of the name and value of one attribute.
 const BYTES_MAX: usize = 16_384;
-/// For all attributes of an inode, since every path through a directory reads its row.
+/// The maximum size of all attributes of an inode, which is limited because every path through a directory reads its row.
 const TOTAL_BYTES_MAX: usize = 65_536;
 
 /// The name without its namespace.
@@ -69,9 +70,9 @@ impl Call<'_> {
                 "At least one of the attributes provided was not found.",
             );
         }
-        all.retain(|it| {
-            self.check_namespace(&it.name).is_ok()
-                && (wanted.is_empty() || wanted.contains(&it.name))
+        all.retain(|xattr| {
+            self.check_namespace(&xattr.name).is_ok()
+                && (wanted.is_empty() || wanted.contains(&xattr.name))
         });
         Ok(all)
     }

@@ -10,7 +10,7 @@ use crate::rows::tables;
 use crate::rules::lease::OpenKey;
 use crate::rules::versions;
 
-/// Returns whether the commit was one for such a version.
+/// Applies a commit if it closes such a version, and returns whether it did.
 pub(super) fn apply(
     commit: &CommitKeyRequest,
     bucket: &Bucket,

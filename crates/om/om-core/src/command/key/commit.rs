@@ -101,7 +101,7 @@ impl Write for CommitKeyRequest {
         let still_open = first_hsync.then(|| open.clone());
         let is_abandoned =
             event == Event::FinishRecovery || args.expected_data_generation.is_some();
-        // The datanodes have acknowledged its data already, so a full quota must not keep such a file open.
+        // The datanodes have already acknowledged the data of such a file, so a full quota must not keep it open.
         tx.ns.is_quota_waived =
             is_acknowledged || is_abandoned && is_own && tx.ns.has_level(FeatureLevel::INTEGRITY);
         let (mut key, unused) = written::finish(open, args, tx.at);
@@ -146,7 +146,7 @@ impl Write for CommitKeyRequest {
 
 /// The rows that a commit reads.
 struct Rows {
-    /// The key's row, and the key that has it now.
+    /// The key's row, and the key that is in it before the commit.
     row: Vec<u8>,
     existing: Option<KeyInfo>,
     /// The client id of the open key.
@@ -243,8 +243,8 @@ impl Rows {
         open_file::is_recovering(&self.open) && named.is_none_or(|it| it == self.writer)
     }
 
-    /// An owner's overwrite keeps the ACL that the key has now: a snapshot restore may have changed it, or an edit while the key
-    /// had another name.
+    /// Gives an owner's overwrite the ACL that the existing key has at the commit. Since the key was opened, a snapshot restore may have changed
+    /// that ACL, or an edit while the key had another name.
     fn refresh_acl(&mut self, bucket: &Bucket) {
         if let Some(key) = &self.existing
             && !key.owner_name().is_empty()
@@ -256,8 +256,9 @@ impl Rows {
         }
     }
 
-    /// An overwrite takes the id of the file that it finds when it is opened. That file may have another name now, and no two files
-    /// may share an id. An id from the open key's last transaction is certainly its own.
+    /// Gives the open key a new object id if its own may belong to another file. An overwrite takes the id of the file that it finds when it is
+    /// opened, but that file may have been renamed since, and no two files may share an id. An id from the open key's last transaction is
+    /// certainly its own.
     fn refresh_id(&mut self, at: At) {
         let id = self.open.object_id;
         if id.and_then(At::index_of) != self.open.update_id
@@ -272,7 +273,7 @@ impl Rows {
     fn refresh(&mut self, commit: &mut CommitKeyRequest, bucket: &Bucket) {
         let latest = self.open.key_location_list.pop();
         if let Some(synced) = self.synced().cloned() {
-            // A client sends the metadata again with which it opened the key, or which it read when its recovery began.
+            // A client resends the metadata with which it opened the key, or which it read when its recovery began. They may be stale.
             let is_recovery = commit.recovery();
             commit
                 .key_args

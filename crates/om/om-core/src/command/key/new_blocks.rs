@@ -43,7 +43,7 @@ impl NewBlocks {
         }))
     }
 
-    /// Gives each new block without a pipeline that of its container. Also returns the containers that `pipelines` does not know.
+    /// Adds to each new block without a pipeline the pipeline of its container. Also returns the containers that `pipelines` does not know.
     ///
     /// # Errors
     /// The response is malformed.
@@ -58,7 +58,7 @@ impl NewBlocks {
     }
 }
 
-/// `None` if nothing changes. Of several lists of blocks, only the last is new.
+/// Returns `message` with pipelines added to the blocks at `path`; `None` if nothing changes. Of several block lists, only the last is new.
 fn locate(
     message: &[u8],
     path: &[u32],
@@ -137,7 +137,7 @@ mod tests {
         block
     }
 
-    /// The key has an earlier version in container 1.
+    /// A response with these new blocks, for a key that has an earlier version in container 1.
     fn response(kind: Type, mut blocks: Vec<KeyLocation>) -> OmResponse {
         let mut response =
             OmResponse { leader_om_node_id: Some("om1".into()), ..Default::default() };

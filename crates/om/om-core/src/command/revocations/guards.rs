@@ -1,11 +1,11 @@
-//! A restore disables no guard, and brings back no administrator.
+//! Keeps a restore from disabling a guard, or from bringing back a former administrator.
 
 use ozone_db::DbError;
 
 use crate::Namespace;
 use crate::namespace::guards;
 
-/// Enables what the `later` value of the row has enabled, and describes that.
+/// Enables the guards that the `later` value of the row has enabled, and removes a former administrator. Returns a description of the change.
 pub(super) fn restrict(
     ns: &mut Namespace<'_>,
     later: Option<&[u8]>,

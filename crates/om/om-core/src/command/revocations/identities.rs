@@ -39,7 +39,8 @@ pub(super) fn covers(slot: usize, row: &[u8]) -> bool {
             || row == crate::tables::GUARDS_KEY)
 }
 
-/// Rows of an earlier stage come first: named policies decide which attachments restrict, and those of groups which memberships do.
+/// The order in which rows are restricted, lowest first. Named policies decide which attachments restrict, and the attachments of groups decide
+/// which memberships do.
 pub(super) fn stage(slot: usize, row: &[u8]) -> usize {
     let first = [identities::POLICY, identities::GROUP];
     let at =
@@ -47,7 +48,7 @@ pub(super) fn stage(slot: usize, row: &[u8]) -> usize {
     at.unwrap_or(first.len())
 }
 
-/// Takes from a row what its `later` value has revoked, and describes that.
+/// Removes from a row what its `later` value has revoked, and returns a description of the change.
 pub(super) fn restrict(
     ns: &mut Namespace<'_>,
     slot: usize,
@@ -109,7 +110,7 @@ pub(super) fn restrict(
         })?;
         (format!("tenant user {name}"), verb)
     } else {
-        // It follows the table of access ids, which comes first.
+        // A tenant user keeps the access ids that remain in their own table, which has been restricted before.
         edit(ns, &TENANT_USER, row, later, |ns, old, _| {
             let mut user = old.unwrap_or_default();
             retain(&mut user.access_ids, |id| ns.has(&TENANT_ACCESS_ID, id.as_bytes()))?;
@@ -120,7 +121,7 @@ pub(super) fn restrict(
     Ok(verb.map(|verb| format!("{subject} was {verb}")))
 }
 
-/// Replaces a row by what `merge` makes of it and its later value. Returns what has happened to it, if anything.
+/// Replaces a row by the result of `merge` for it and its later value. Returns "changed" or "removed", or `None` if the row stays as it is.
 fn edit<V: Message + Default + Clone + PartialEq>(
     ns: &mut Namespace<'_>,
     table: &Table<V>,
@@ -147,7 +148,7 @@ fn retain(
     Ok(())
 }
 
-/// The rows of groups come before those of their members.
+/// Restricts the inline policies and memberships of a user or group. The rows of groups have been restricted before those of their members.
 fn user_policies(
     ns: &Namespace<'_>,
     old: Option<UserPolicies>,
@@ -166,7 +167,8 @@ fn user_policies(
     Ok(Some(old).filter(|it| *it != UserPolicies::default()))
 }
 
-/// As with inline policies, one that was detached goes if it allows something, and one that was attached comes if it denies something.
+/// Restricts a list of attachments. As with inline policies, a detached policy is removed if it allows something, and a newly attached one is
+/// added if it denies something.
 fn attachments(
     ns: &Namespace<'_>,
     old: &[String],
@@ -183,7 +185,7 @@ fn attachments(
     Ok(kept)
 }
 
-/// The rows of keys come before those of their users.
+/// Restricts a row of `s3IdentityTable`. The rows of keys have been restricted before those of their users.
 fn record(
     ns: &Namespace<'_>,
     old: Option<Record>,
@@ -255,7 +257,7 @@ fn user(ns: &Namespace<'_>, mut old: User, later: &User) -> Result<User, DbError
     })
 }
 
-/// A group that only one of the states has is kept for the sake of these attachments.
+/// The row of a group that only one of the two states has. It is kept only if it has attachments that restrict.
 fn restricting(attached_policies: Vec<String>, group: Group) -> Option<Kind> {
     (!attached_policies.is_empty()).then_some(Kind::Group(Group { attached_policies, ..group }))
 }

@@ -24,7 +24,7 @@ use crate::{At, Failure, Namespace, acl, key};
 const NONE: u32 = 1 << Right::None as u8;
 const ALL: u32 = 1 << Right::All as u8;
 
-/// The commit of an open key would bring its permissions back.
+/// Whether the rows of a table have permissions. Open keys count, because their commit would bring their permissions back.
 pub(super) fn covers(slot: usize) -> bool {
     has_keys(slot)
         || [DIRECTORY.slot, VOLUME.slot, BUCKET.slot, OPEN_KEY.slot, OPEN_FILE.slot].contains(&slot)
@@ -34,7 +34,7 @@ fn has_keys(slot: usize) -> bool {
     [KEY.slot, FILE.slot, VERSION.slot].contains(&slot)
 }
 
-/// The object id of something that can move to another row. A file that has inherited its permissions goes by its origin.
+/// The object id of a key or directory, which can move to another row. A file that has inherited its permissions is identified by its origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Id {
     Key(u64),
@@ -77,15 +77,16 @@ pub(super) fn deleted(
     })
 }
 
-/// An overwrite that has not inherited the ACL. What it has never granted, it has not revoked.
+/// An overwrite that has not inherited the ACL. A right that it never granted does not count as revoked by it.
 #[derive(Debug)]
 pub(super) struct RenewedAcl {
     creation_time: u64,
-    /// The restored entries that it lacked, each with the rights that it gave the grantee instead.
+    /// The restored entries that the overwrite lacked, each with the rights that it gave the grantee instead.
     uninherited: Vec<(OzoneAclInfo, u32)>,
 }
 
-/// Adds the entries to a later value that only an overwrite has taken from it. `renewed` is what the last call has left for the row.
+/// Adds to a later value the restored ACL entries that it lacks only because of an overwrite. `renewed` is the state from the previous call for
+/// this row.
 pub(super) fn with_uninherited_acl(
     slot: usize,
     row: &[u8],
@@ -117,9 +118,9 @@ pub(super) fn with_uninherited_acl(
     Ok(later.encode_to_vec().into())
 }
 
-/// What a later value says about the permissions of a row. `overwrite` tells its data from that of other values, if it has other data.
+/// What a later value says about the permissions of a row. If the value has other data than the restored row, `overwrite` identifies that data.
 pub(super) enum Comparison {
-    /// It is of another object, or its epoch has only inherited it.
+    /// The value belongs to another object, or its epoch has not updated the row.
     Unrelated,
     Unrestricted {
         overwrite: Option<u64>,
@@ -135,9 +136,9 @@ trait Object: Message + Default + Clone + PartialEq {
     fn title(&self) -> String;
     /// Whether `later` is the same object, and was updated at the log index `since` or later.
     fn became(&self, later: &Self, since: u64) -> bool;
-    /// A new owner has replaced the old one, whose rights were revoked by that.
+    /// Removes the permissions that `later` has revoked. A change of owner counts as a revocation of the old owner's rights.
     fn restrict(&mut self, later: Self);
-    /// The id or the creation time of `later`, if that has other data.
+    /// The id or the creation time of `later`, if it has other data than `self`.
     fn overwrite(&self, _later: &Self) -> Option<u64> {
         None
     }
@@ -222,19 +223,19 @@ impl Object for KeyInfo {
     /// An overwrite may inherit the ACL. One with a new id has also inherited the owner and the mode, but never the S3 ACL.
     fn restrict(&mut self, mut later: Self) {
         restrict_acls(&mut self.acls, &later.acls);
-        let is_heir = self.object_id != later.object_id;
-        if is_heir {
+        let has_new_id = self.object_id != later.object_id;
+        if has_new_id {
             let own = attributes::get(&self.metadata, OBJECT_ACL).map(str::to_owned);
             attributes::set(&mut later.metadata, OBJECT_ACL, own);
         }
-        if is_heir || self.overwrite(&later).is_none() {
+        if has_new_id || self.overwrite(&later).is_none() {
             restrict_properties(&mut self.metadata, &later.metadata);
             self.owner_name = later.owner_name;
         }
     }
 
-    /// The blocks of a file with attributes tell nothing, since they are merged and split. Its overwrite has another id. Of any other
-    /// key, a conversion keeps the size.
+    /// The blocks of a file with attributes are not compared, since they are merged and split; an overwrite of such a file has another id. For
+    /// other keys, new blocks with the same size and another replication config are a conversion.
     fn overwrite(&self, later: &Self) -> Option<u64> {
         if self.object_id != later.object_id {
             return later.object_id;
@@ -287,7 +288,8 @@ pub(super) fn compare(
     }
 }
 
-/// Takes from a row what its `later` value has revoked, and describes that. Only a prefix is revoked by its creation or deletion.
+/// Removes from a row what its `later` value has revoked, and returns a description of the change. Only for a prefix does the creation or
+/// deletion of the row count as a revocation.
 pub(super) fn restrict(
     ns: &mut Namespace<'_>,
     slot: usize,
@@ -357,8 +359,8 @@ fn bits(entry: &OzoneAclInfo) -> u32 {
 
 /// The rights that a list gives the grantee of an entry, in its scope.
 fn rights_of(acls: &[OzoneAclInfo], entry: &OzoneAclInfo) -> u32 {
-    let same = acls.iter().filter(|it| {
-        (it.r#type, &it.name, it.acl_scope) == (entry.r#type, &entry.name, entry.acl_scope)
+    let same = acls.iter().filter(|other| {
+        (other.r#type, &other.name, other.acl_scope) == (entry.r#type, &entry.name, entry.acl_scope)
     });
     same.map(bits).filter(|it| it & NONE == 0).fold(0, |all, it| all | it)
 }
@@ -372,7 +374,7 @@ fn remaining(entry: &OzoneAclInfo, now: u32) -> u32 {
     }
 }
 
-/// Leaves each grantee the rights that both lists give.
+/// Reduces each grantee's rights to those that both lists give.
 fn restrict_acls(acls: &mut Vec<OzoneAclInfo>, later: &[OzoneAclInfo]) {
     acls.retain_mut(|entry| {
         let (then, left) = (bits(entry), remaining(entry, rights_of(later, entry)));
@@ -431,7 +433,8 @@ fn restricted_permission(old: &str, later: &str) -> String {
     Permission { mode, ..later }.to_string()
 }
 
-/// The first mode of an object replaces its ACL, so it may admit others than that did. One that denies nothing has revoked nothing.
+/// The mode for an object that had none. A mode replaces the ACL and may admit other users than that did, so only the owner's bits are kept. A
+/// mode that denies nothing has revoked nothing.
 fn first_permission(later: &str) -> Option<String> {
     let later = Permission::parse(later);
     (later.mode & 0o777 != 0o777)

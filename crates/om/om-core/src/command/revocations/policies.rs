@@ -11,7 +11,9 @@ fn statements(policy: Option<&str>, effect: &str) -> Vec<Value> {
     let all = &document["Statement"];
     let all = all.as_array().map_or(std::slice::from_ref(all), Vec::as_slice);
     all.iter()
-        .filter(|it| it["Effect"].as_str().is_some_and(|it| it.eq_ignore_ascii_case(effect)))
+        .filter(|statement| {
+            statement["Effect"].as_str().is_some_and(|text| text.eq_ignore_ascii_case(effect))
+        })
         .cloned()
         .collect()
 }

@@ -12,12 +12,12 @@ use crate::rows::tables;
 use crate::rules::rights::users;
 use crate::rules::{Rules, identities};
 
-/// The search for a Deny ends after so many users.
+/// The maximum number of users whose policies are searched for a Deny.
 const USERS_SEARCHED_MAX: usize = 1000;
 
 pub(crate) fn prepare(change: &mut Change, caller: &Caller<'_>) -> Result<(), Failure> {
     change.now = caller.now;
-    // A gateway need only be an S3 administrator, and stores its setting.
+    // An S3 administrator may enable guards, because a gateway stores its setting and need not be an Ozone administrator.
     let only_enables = change.access_control != Some(false)
         && change.single_account != Some(false)
         && change.administrator.is_none();

@@ -9,7 +9,7 @@ use crate::namespace::Namespace;
 use crate::rows::tables;
 use crate::rules::identities;
 
-/// The most users in one page.
+/// The maximum number of users in one page.
 const USERS_MAX: u32 = 1_000;
 
 pub(crate) fn read(

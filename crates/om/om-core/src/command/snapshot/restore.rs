@@ -94,8 +94,8 @@ fn open(
     Snapshot::open(ns, &bucket, snapshot).map(|snapshot| (bucket, snapshot))
 }
 
-/// A deleting restore gives a directory wider access only once its newer files are gone. That step comes as the deletion of the
-/// directory's name with a slash, which no entry of a tree has.
+/// Returns the directory that a deletion step stands for, if it stands for one. A deleting restore widens the access to a directory only once
+/// its newer files are gone. That step is encoded as the deletion of the directory's name with a trailing slash, which no entry of a tree has.
 fn directory_to_open<'n>(bucket: &Bucket, deleted: &'n str) -> Option<&'n str> {
     deleted.strip_suffix('/').filter(|_| bucket.layout.is_tree())
 }
@@ -148,7 +148,7 @@ fn prepare_name(
             }
             let is_known = bucket.layout.is_tree()
                 && names::parent(&name).is_some_and(|parent| !authorized.insert(parent.to_owned()));
-            // A plan has checked that for its whole path.
+            // In a session, the plan has already checked the owners along the whole path.
             if !is_known && restore.session == 0 && !restore.replaces {
                 comparison.check_same_owners_above(&name)?;
             }

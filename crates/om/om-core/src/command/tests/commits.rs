@@ -162,9 +162,9 @@ fn recovering_a_file_without_synced_data_frees_its_blocks() {
 fn a_commit_that_lists_a_block_twice_is_rejected() {
     let mut om = Om::with_bucket(TREE);
     let open = om.ok(create_key("key", 10)).create_key_response.unwrap();
-    let twice = edited(commit_key("key", &open, 10), |it| {
-        it.key_args.key_locations.extend_from_within(..);
-        it.key_args.data_size = Some(20);
+    let twice = edited(commit_key("key", &open, 10), |commit| {
+        commit.key_args.key_locations.extend_from_within(..);
+        commit.key_args.data_size = Some(20);
     });
     assert!(om.rejected(twice).1.contains("twice"));
 }

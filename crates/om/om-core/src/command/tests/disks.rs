@@ -40,7 +40,7 @@ fn delete_batch(keys: &[&str]) -> OmRequest {
 }
 
 impl Om {
-    /// `None` stands for a Java client, and for the servers of data format 4.
+    /// Writes a key as a client of this kind. `None` stands for a Java client, and for the servers of data format 4.
     fn put_as(&mut self, kind: Option<DiskRequest>, key: &str, size: u64) -> Status {
         self.put_marked(kind, key, size, kind.map(|_| DATA))
     }

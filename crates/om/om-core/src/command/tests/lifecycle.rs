@@ -178,14 +178,14 @@ fn over_years_with_crashes_a_version_outlives_its_lock_and_its_rules_and_no_more
             }
             wanted.into_iter().for_each(|request| om.write_own(request));
             let seen = all(&om, 100);
-            made.retain(|it| {
-                let is_there = seen.iter().any(|seen| seen.1 == it.id);
-                let end = (it.written + LOCKED).max(it.replaced + REPLACED);
-                assert!(is_there || day >= end, "{} went on day {day}, before {end}", it.id);
+            made.retain(|version| {
+                let is_there = seen.iter().any(|seen| seen.1 == version.id);
+                let end = (version.written + LOCKED).max(version.replaced + REPLACED);
+                assert!(is_there || day >= end, "{} went on day {day}, before {end}", version.id);
                 assert!(
                     !is_there || day <= end + SLACK,
                     "{} is there on day {day}, after {end}",
-                    it.id
+                    version.id
                 );
                 is_there
             });

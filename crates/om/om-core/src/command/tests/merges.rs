@@ -29,7 +29,7 @@ fn lengths(file: &KeyInfo) -> Vec<u64> {
 }
 
 impl Om {
-    /// `log` has 1,000 bytes, and then this many appends of 100.
+    /// A bucket with the file `log`, which has 1,000 bytes and then this many appends of 100.
     fn with_log(appends: usize) -> Self {
         let mut om = Self::with_hsync(TREE);
         om.put("log", 1_000);
@@ -66,7 +66,7 @@ impl Om {
         }
     }
 
-    /// As the leader and a client together do.
+    /// Applies a truncate or concat, with the rewrites that it needs first, as the leader and a client together do.
     fn change_content(&mut self, path: &str, action: Action) {
         let tasks = Task::before(&Change::new("vol", "buck", path, action.clone()), &self.ns());
         for task in tasks.unwrap() {

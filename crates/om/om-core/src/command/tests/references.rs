@@ -16,7 +16,7 @@ struct Found {
     referrers: Vec<Referrer>,
     problems: Vec<String>,
     inconsistencies: Vec<Inconsistency>,
-    /// By snapshot id.
+    /// The checkpoints of snapshots, by snapshot id.
     checkpoints: BTreeMap<String, Arc<TableCache>>,
 }
 

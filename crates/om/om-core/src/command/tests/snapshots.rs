@@ -21,9 +21,9 @@ use crate::FeatureLevel;
 use crate::rules::snapshots::{self, Snapshot, diff, schedule};
 
 fn lines(entries: &[diff::Entry]) -> Vec<String> {
-    let line = |it: &diff::Entry| {
-        let target = it.target.as_ref().map(|target| format!(" {target}")).unwrap_or_default();
-        format!("{} {}{target}", ["-", "R", "+", "M"][usize::from(it.rank()) - 1], it.path)
+    let line = |entry: &diff::Entry| {
+        let target = entry.target.as_ref().map(|target| format!(" {target}")).unwrap_or_default();
+        format!("{} {}{target}", ["-", "R", "+", "M"][usize::from(entry.rank()) - 1], entry.path)
     };
     entries.iter().map(line).collect()
 }

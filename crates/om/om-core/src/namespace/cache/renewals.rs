@@ -1,32 +1,33 @@
-//! When HDFS clients last renewed their leases. Only the leader knows, so a new leader counts every lease from its own start.
+//! When HDFS clients last renewed their leases. Only the leader knows this, so a new leader counts every lease from the start of its leadership.
 
 use md5::{Digest, Md5};
 use om_proto::open_file::Holder;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
-/// At this number of clients, all leases count as renewed.
+/// The maximum number of clients that are tracked. At this limit the map is cleared, and all leases count as renewed.
 const CLIENTS_MAX: usize = 1 << 20;
 /// The longest time between two searches for abandoned files.
 const SEARCH_INTERVAL_MS_MAX: u64 = 300_000;
-/// A time that is further in the future comes from a clock that was ahead.
+/// A time that is further than this in the future comes from a clock that was ahead.
 const SKEW_MS_MAX: u64 = 30_000;
-/// A doubt that grows by more between two readings comes from a jump of the clock.
+/// If the clock's uncertainty grows by more than this between two readings, the clock has jumped.
 const DRIFT_MS_MAX: u64 = 1_000;
 
-/// All times are milliseconds since 1970. Apply must not read them.
+/// The last renewal of each client. All times are milliseconds since 1970. Apply must not read them.
 #[derive(Default)]
 pub struct Renewals(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     term: u64,
+    /// The time from which the leases without a known renewal count.
     since: u64,
     /// The latest time that the leader has seen since then.
     latest: u64,
-    /// The doubt about the time at the last reading.
+    /// The uncertainty of the clock at the last reading.
     doubt_ms: u64,
-    /// The latest time of the first reading since the doubt has last grown.
+    /// The time of the first reading after the last jump of the clock.
     jumped_to: u64,
     next_search: u64,
     by_client: FxHashMap<[u8; 16], u64>,
@@ -64,7 +65,7 @@ impl Renewals {
         *state = State { term: state.term, since: now, latest: now, ..State::default() };
     }
 
-    /// From when a lease counts whose file was written at `time`. A date from a clock that was ahead must not keep the file locked.
+    /// The time from which a lease counts if its file was written at `time`. A timestamp from a clock that was ahead must not keep the file locked.
     pub(crate) fn counted_from(&self, time: u64, now: u64) -> u64 {
         let state = self.0.lock();
         if time > state.latest.max(now).saturating_add(SKEW_MS_MAX) { state.since } else { time }
@@ -84,12 +85,12 @@ impl Renewals {
         state.by_client.get(&client_key(holder.user, holder.client)).copied().unwrap_or(state.since)
     }
 
-    /// From when a lease counts that is never renewed.
+    /// The time from which a lease counts if it is never renewed.
     pub(crate) fn since(&self) -> u64 {
         self.0.lock().since
     }
 
-    /// Notes that a lease may expire then.
+    /// Schedules a search no later than `time`, at which a lease may expire.
     pub(crate) fn search_at(&self, time: u64) {
         let mut state = self.0.lock();
         state.next_search = state.next_search.min(time);

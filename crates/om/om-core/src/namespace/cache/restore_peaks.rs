@@ -1,17 +1,17 @@
-//! How far snapshot restores may exceed quotas on their way to an end that fits.
+//! How far a snapshot restore may exceed quotas temporarily, provided that its final usage fits.
 //!
-//! A plan that has passed allows the usage that its additions reach before anything is freed. Only the leader knows this, so after a
-//! failover a batch that does not fit is rejected, and its client plans again. Apply must not read it.
+//! A plan that has passed its checks allows the peak usage that its additions reach before anything is freed. Only the leader knows the peaks,
+//! so after a failover a batch that does not fit is rejected, and its client plans again. Apply must not read them.
 
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
 use crate::rows::amount::Amount;
 
-/// By the id of a directory; `None` stands for the quotas of the bucket.
+/// The peaks in one bucket, by the id of a directory; `None` stands for the quotas of the bucket itself.
 type OfBucket = FxHashMap<Option<u64>, Amount>;
 
-/// By the id of the bucket.
+/// The allowed peaks, by the id of the bucket.
 #[derive(Default)]
 pub(crate) struct RestorePeaks(Mutex<FxHashMap<u64, OfBucket>>);
 

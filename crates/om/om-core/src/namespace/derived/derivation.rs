@@ -88,8 +88,9 @@ impl<'a> Derivation<'a> {
         if slot == tables::DIRECTORY.slot {
             self.change_directory(key, old, new);
         } else if slot != tables::VOLUME.slot && slot != tables::BUCKET.slot {
-            let [had_id, has_id] = [old, new].map(|it| {
-                slot == tables::FILE.slot && it.is_some_and(|it| attributes::may_have(it, PREFIX))
+            let [had_id, has_id] = [old, new].map(|value| {
+                slot == tables::FILE.slot
+                    && value.is_some_and(|bytes| attributes::may_have(bytes, PREFIX))
             });
             let (old, new) = (old.map(KeySummary::or_empty), new.map(KeySummary::or_empty));
             self.locate(key, [old.as_ref().filter(|_| had_id), new.as_ref().filter(|_| has_id)]);

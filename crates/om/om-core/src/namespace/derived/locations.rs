@@ -9,10 +9,10 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::rows::tables;
 
-/// A flush between two reads can show a cycle.
+/// Bounds the walk to the root, since a flush between two reads can make the parents look like a cycle.
 const DEPTH_MAX: usize = 10_000;
 
-/// Without a bucket, only files are found. The caller must check that the path still leads to the id.
+/// Returns the bucket and path of an object id. Without a `bucket`, only files are found. The caller must check that the path still leads to the id.
 pub(crate) fn find(
     ns: &Namespace<'_>,
     bucket: Option<Bucket>,

@@ -1,4 +1,4 @@
-//! Replacing a run of a file's blocks with others that have the same bytes.
+//! Replaces a run (a range of consecutive blocks) of a file with other blocks that have the same bytes.
 //!
 //! | [`Goal`] | Why | The run |
 //! |---|---|---|
@@ -28,33 +28,34 @@ use crate::rows::{attributes, replication, tables};
 use crate::rules::quota::{self, Amount};
 use crate::rules::{lease, snapshots};
 
-/// Fewer blocks are merged only if they make a full one.
+/// A run of fewer blocks is merged only if they add up to a full block.
 const RUN_BLOCKS_MIN: usize = 8;
 const RUN_BLOCKS_MAX: usize = 1024;
-/// A block counts as full from this fraction of the block size on.
+/// A block counts as full once it reaches the block size divided by this.
 const FULL_FRACTION: u64 = 4;
-/// A run takes in the block before it, unless that is so many times larger. So sizes fall geometrically towards the end of a file, and
-/// both its blocks and the copies of each byte grow with the logarithm of its appends.
+/// A run extends to the block before it, unless that block is more than this many times as large as the run. Block sizes therefore fall
+/// geometrically towards the end of a file, and both the number of blocks and the copies of each byte grow with the logarithm of the number of
+/// appends.
 const GROWTH_FACTOR: u64 = 2;
-/// A file that has more blocks than this at its first append, and smaller ones on average, is merged from its start.
+/// A number of blocks and a size in bytes. A file that has more blocks at its first append, and smaller ones on average, is merged from its start.
 const FRAGMENTED: (u64, u64) = (32, 1 << 20);
 
 /// What the blocks of a file should become.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Goal {
-    /// Few.
+    /// Small blocks are merged into fewer ones.
     Merge,
-    /// One of them ends at this offset.
+    /// A block ends at this offset of the file.
     SplitAt(u64),
-    /// One of them is replaced by a copy of what the file still has of it.
+    /// A block that a truncate has cut is replaced by a copy of its remaining bytes.
     Trim {
-        /// Its container id and local id.
+        /// The container id and local id of the block.
         block: (i64, i64),
-        /// Its length before the truncate.
+        /// The length of the block before the truncate.
         stored: u64,
     },
-    /// All have this replication config.
+    /// All blocks have this replication config.
     Convert(ReplicationConfig),
 }
 
@@ -64,11 +65,11 @@ pub enum Goal {
 pub struct Task {
     /// The volume of the bucket.
     pub volume: String,
-    /// It is no link.
+    /// The bucket of the file, with links resolved.
     pub bucket: String,
     /// The full name of the file.
     pub name: String,
-    /// The task is done once the file has reached it.
+    /// The task is done once the file has reached this goal.
     pub goal: Goal,
 }
 
@@ -82,12 +83,12 @@ pub struct Run {
     pub target: ReplicationConfig,
     /// An offset in the run at which a block of the copy must end.
     pub boundary: Option<u64>,
-    /// The blocks as a snapshot may keep them.
+    /// The blocks with the lengths that they had before a truncate, as a snapshot may keep them.
     stored: Vec<KeyLocation>,
 }
 
 impl Run {
-    /// Gives the file the blocks `new` of the slot in place of these.
+    /// Returns the step that replaces this run with the blocks `new`, which were written in the given conversion slot.
     pub fn step(&self, slot_and_time: (u32, u64), new: Vec<KeyLocation>) -> Step {
         Step::replace(&self.key, slot_and_time, (self.stored.clone(), new))
     }
@@ -99,13 +100,13 @@ impl Task {
         Self { volume: volume.into(), bucket: bucket.into(), name: name.into(), goal }
     }
 
-    /// The merge that a prepared commit may make due.
+    /// Returns the merge task that may be due after a prepared commit.
     pub fn after(CommitKeyRequest { key_args: args, .. }: &CommitKeyRequest) -> Option<Self> {
         (args.key_locations.len() > 2)
             .then(|| Self::new(&args.volume_name, &args.bucket_name, &args.key_name, Goal::Merge))
     }
 
-    /// What must be done before a prepared truncate or concat can be applied.
+    /// Returns the tasks that must be completed before a prepared truncate or concat can be applied.
     ///
     /// # Errors
     /// The bucket is gone, or the store failed.
@@ -131,7 +132,7 @@ impl Task {
         Ok(due)
     }
 
-    /// What frees the rest of the block that a prepared truncate cuts, once that is applied.
+    /// Returns the task that frees the cut-off part of a block after a prepared truncate has been applied.
     ///
     /// # Errors
     /// The bucket is gone, or the store failed.
@@ -146,7 +147,7 @@ impl Task {
         Ok(Some(Self::new(&change.volume, &change.bucket, &change.path, goal)))
     }
 
-    /// `None` if the goal is reached, or cannot be.
+    /// Returns the next blocks to copy; `None` if the goal is reached, or cannot be reached.
     ///
     /// # Errors
     /// QUOTA_EXCEEDED: a snapshot keeps the blocks, and their copy does not fit. The bucket is gone, or the store failed.
@@ -216,7 +217,7 @@ fn is_in_snapshot(
         || snapshots::blocks::get(ns, block_of(block))?.is_some_and(|it| it.snapshots > 0))
 }
 
-/// A block that a snapshot keeps counts beside its copy.
+/// Checks that the copy fits into the bucket's quota. A block that a snapshot keeps is charged in addition to its copy.
 fn check_quota(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -251,8 +252,8 @@ fn block_at(blocks: &[KeyLocation], mut offset: u64) -> Option<(usize, u64)> {
 
 /// The block that must be split before a truncate to `length`, and where.
 ///
-/// A replicated one is usually cut, and trimmed afterwards. But a trim can fail, and what a snapshot keeps of the block would then count
-/// in no quota.
+/// A replicated block is usually cut, and trimmed afterwards. But a trim can fail, and what a snapshot keeps of the block would then count in no
+/// quota. So such a block is split first if the bucket has a space quota.
 pub(crate) fn block_to_split(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -272,8 +273,8 @@ fn block_cut_by(file: &KeyInfo, length: u64) -> Option<(usize, u64)> {
     block_at(file.latest_blocks(), length).filter(|(_, offset)| *offset > 0)
 }
 
-/// The replication config that a concat gives its result: that of most bytes. `None` if the files differ in more than a conversion would
-/// make them, or if that config has no redundancy.
+/// The replication config that a concat gives its result: the one that holds most bytes, but erasure coding rather than a single replica. `None`
+/// if the files have two different replicated configs, or two different EC configs.
 pub(crate) fn common_replication<'a>(
     files: impl IntoIterator<Item = &'a KeyInfo>,
 ) -> Option<ReplicationConfig> {
@@ -311,14 +312,15 @@ fn run_to_merge(blocks: &[KeyLocation], block_bytes: u64) -> Option<Range<usize>
     })
 }
 
-/// The growth that begins with an append to a closed file. Readers from before it know its blocks by their ids, so those stay.
+/// The growth that begins with an append to a closed file. Earlier readers know the file's blocks by their ids, so those are not merged unless
+/// the file is fragmented.
 pub(crate) fn begin_growth(file: &KeyInfo, index: u64) -> Growth {
     let count = key::blocks(file).count() as u64;
     let is_fragmented = count > FRAGMENTED.0 && file.data_size / count < FRAGMENTED.1;
     Growth::new(index, if is_fragmented { 0 } else { file.data_size })
 }
 
-/// Why the writer of a file could not go on if these blocks were replaced.
+/// The reason why the writer of a file could not continue if these blocks were replaced, if there is one.
 fn writer_obstacle(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -335,7 +337,8 @@ fn writer_obstacle(
     Ok((!can_follow).then_some("it is open for writing"))
 }
 
-/// Gives the commit of a writer the blocks that its `visible` key has before the last one, which no merge replaces.
+/// Corrects a writer's commit for the merges that the writer does not know of. The blocks before the last one of the `visible` key, which no
+/// merge replaces, are taken from that key.
 pub(crate) fn follow_merges(visible: &KeyInfo, listed: &mut Vec<KeyLocation>) {
     if attributes::growth(visible).is_some()
         && let Some((last, earlier)) = visible.latest_blocks().split_last()
@@ -346,8 +349,8 @@ pub(crate) fn follow_merges(visible: &KeyInfo, listed: &mut Vec<KeyLocation>) {
     }
 }
 
-/// Gives a file the blocks `new` in place of `old`. Returns those as a key to delete, which counts in a quota only if a snapshot
-/// keeps it: no user has asked for the copy.
+/// Gives a file the blocks `new` in place of `old`. Returns the file, and the old blocks as a key to delete. That key counts in a quota only if
+/// a snapshot keeps it, because no user has asked for the copy.
 pub(super) fn replace(
     ns: &mut Namespace<'_>,
     (bucket, name): (&Bucket, &str),

@@ -150,8 +150,8 @@ impl Step {
     pub(crate) fn apply(mut self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let open = tx.ns.get(&tables::OPEN_KEY, &row_of(self.slot))?;
         // Older members find no action that they know.
-        self.action.take_if(|it| {
-            matches!(it, Action::Replace(_)) && !tx.ns.has_level(FeatureLevel::ACCOUNT)
+        self.action.take_if(|action| {
+            matches!(action, Action::Replace(_)) && !tx.ns.has_level(FeatureLevel::ACCOUNT)
         });
         match (self.action.take(), open) {
             (None, None) => Ok(()),

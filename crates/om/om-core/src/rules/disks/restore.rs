@@ -1,5 +1,5 @@
-//! What the restore of a bucket snapshot does to disks. It skips those that exist, and brings a deleted one back whole: with its data,
-//! wherever they are, and with the pins and log keys that its living ancestors have deleted since.
+//! What the restore of a bucket snapshot does to disks. It skips the disks that exist, and restores a deleted disk completely: its header, its
+//! data directory, and the pins and log keys that its existing ancestors have deleted since the snapshot.
 //!
 //! Headers are restored last, so a disk counts as deleted until it is whole, and an interrupted restore can be repeated.
 
@@ -19,12 +19,13 @@ pub(crate) struct DiskRestore<'a> {
     snapshot: DiskKeys<'a>,
     old: Inventory,
     current: Inventory,
-    /// The data of the snapshot's disks, each with a name that it had.
+    /// The data directories in the snapshot, each with the name of a disk that it belonged to.
     names: BTreeMap<String, String>,
-    /// The names of the disks that come back, and their data.
+    /// The names of the disks that are restored.
     headers: BTreeSet<String>,
+    /// The data directories of those disks.
     data: BTreeSet<String>,
-    /// Their living ancestors, each with the pins that it needs.
+    /// The data directories of their existing ancestors, each with the pins that it needs.
     ancestors: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -88,7 +89,7 @@ impl<'a> DiskRestore<'a> {
         Ok(())
     }
 
-    /// Whether any disk comes back.
+    /// Whether any disk is restored.
     pub fn has_disks(&self) -> bool {
         !self.headers.is_empty()
     }
@@ -115,7 +116,7 @@ impl<'a> DiskRestore<'a> {
         Ok(is_in_snapshot || self.live.protection(name)?.is_some())
     }
 
-    /// Whether a name that it [covers](Self::covers) is restored. That only ever adds a key.
+    /// Whether a name for which [`Self::covers`] holds is restored. Such a restore only ever adds a key.
     pub fn admits(&self, difference: &Difference) -> Result<bool, Failure> {
         match Part::of(&difference.name) {
             Some(Part::Header(disk)) => Ok(self.headers.contains(disk)),
@@ -150,12 +151,13 @@ impl<'a> DiskRestore<'a> {
         }
     }
 
-    /// Whether the clone of a pin exists or comes back. Otherwise the pin comes back with it.
+    /// Whether the clone of a pin exists or is restored. Otherwise the pin is left out, and is restored later together with its clone.
     fn has_clone(&self, pin: &str) -> bool {
         self.data.iter().chain(self.current.complete.keys()).any(|data| is_pin_of(pin, data))
     }
 
-    /// Only the content of a pin shows which log keys it holds, so all come back. Garbage collection deletes the others again.
+    /// Whether a key of an existing ancestor is restored. Only the content of a pin shows which log keys it holds, so all log keys are restored.
+    /// Garbage collection deletes the unneeded ones again.
     fn admits_shared(
         &self,
         data: &str,
@@ -185,8 +187,8 @@ impl<'a> DiskRestore<'a> {
         Err(Failure::new(Status::InvalidRequest, message))
     }
 
-    /// As [`Self::admits`], for a restore without a plan. Its names come in the order of a listing, where a header follows only the
-    /// data beside it.
+    /// As [`Self::admits`], for a restore without a plan. Its names arrive in the order of a listing, in which a header follows its data only if
+    /// both are in the same directory. So clones and renamed disks are rejected.
     pub fn admits_listed(&self, difference: &Difference) -> Result<bool, Failure> {
         let data = match Part::of(&difference.name) {
             Some(Part::Header(disk)) => {

@@ -15,8 +15,8 @@ use crate::namespace::Namespace;
 use crate::rows::tables::IDENTITY;
 
 const BUCKETS: &str = "arn:aws:s3:::*";
-/// The name, description, actions and resource of each, as AWS and MinIO define them. Another name would change the effect of log
-/// entries, and hide a stored policy.
+/// The name, description, actions and resource of each built-in policy, as AWS and MinIO define them. Adding a name would change the effect of
+/// log entries, and hide a stored policy of that name.
 const BUILT_IN: [(&str, &str, &str, &str); 5] = [
     ("AmazonS3FullAccess", "Everything in all buckets", r#""s3:*""#, "*"),
     ("AmazonS3ReadOnlyAccess", "Listing and reading all buckets", r#""s3:Get*","s3:List*""#, "*"),
@@ -75,7 +75,7 @@ pub(crate) fn resolve(
     Ok(Entry::new(format!("{ATTACHED_PREFIX}{name}{through}"), policy.document()))
 }
 
-/// What each attached policy is attached to, by its name.
+/// The users, groups and roles to which each policy is attached, by the policy's name.
 pub(crate) fn holders(ns: &Namespace<'_>) -> Result<BTreeMap<String, Vec<Holder>>, DbError> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for prefix in [USER, GROUP, ROLE] {

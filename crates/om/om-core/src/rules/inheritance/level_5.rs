@@ -48,7 +48,7 @@ pub(crate) fn mark_kept_permission(
     Ok(())
 }
 
-/// Only the owner's overwrite, and one that [`mark_kept_permission`] has marked, keeps the mode.
+/// Sets the mode of a new file. An overwrite keeps the old mode only if the owner writes it, or if [`mark_kept_permission`] has marked it.
 pub(super) fn complete_mode(
     tx: &Transaction<'_, '_>,
     bucket: &Bucket,
@@ -69,7 +69,8 @@ pub(super) fn complete_mode(
             _ => inherit(tx.ns, bucket, (parent, owner), &mut key.metadata, NewEntry::File, None)?,
         }
         if keeps || attributes::has_any(&key.metadata) {
-            // It may have the id of a file that had its name. Engines cache data by that id.
+            // The key may have taken over the object id of the file that had its name. It gets a new one, because query engines cache data by
+            // that id.
             (key.owner_name, key.object_id) = (Some(owner.to_owned()), Some(tx.at.object_id(0)));
         }
     }

@@ -1,5 +1,5 @@
-//! The leases of HDFS clients. Both rows of such a file name its holder, who renews the lease, and whose gateway finds the file by
-//! its id after a rename.
+//! The leases of HDFS clients. Both rows of such a file name the holder of its lease. The holder renews the lease, and its gateway finds the
+//! file by its id after a rename.
 
 use om_proto::open_file::{self, Holder};
 use om_proto::{CommitKeyRequest, KeyInfo};
@@ -16,7 +16,7 @@ use crate::rules::epoch;
 /// After this time, the leader tries again to close an abandoned file.
 const RETRY_MS: u64 = 30_000;
 
-/// Only the leader knows this.
+/// The time at which the lease of an open key was last renewed. Only the leader knows it, since renewals are not logged.
 fn last_renewal(ns: &Namespace<'_>, open: &KeyInfo, now: u64) -> Result<u64, DbError> {
     let renewed = match Holder::of(open) {
         Some(_) if epoch::is_lease_unconfirmed(ns, open)? => ns.cache().renewals.since(),
@@ -43,14 +43,14 @@ pub(crate) fn may_take_over(
     Ok(has_ended(renewed, caller.earliest()) || has_ended(renewed.max(steady_since), caller.now))
 }
 
-/// Whether a gateway writes the file as this client. It checks quotas by reporting lengths before it acknowledges data.
+/// Whether an HDFS gateway writes the file under this client id. A gateway checks quotas by reporting lengths before it acknowledges data.
 pub(crate) fn is_reported(visible: &KeyInfo, client: u64) -> bool {
     open_file::writer(visible) == Some(client)
         && Holder::of(visible).is_some()
         && !attributes::lacks_hsync(visible)
 }
 
-/// Whether a commit only closes a file with what its HDFS client takes for stored. No quota rejects that.
+/// Whether a commit only closes a file with data that its HDFS client already considers stored. No quota rejects such a commit.
 pub(crate) fn closes_acknowledged(commit: &CommitKeyRequest, visible: &KeyInfo) -> bool {
     !commit.hsync() && is_reported(visible, commit.client_id)
 }
@@ -74,7 +74,7 @@ pub(crate) fn move_open_half(
     Ok(())
 }
 
-/// Finds the files whose holders have not renewed their leases within the hard limit, and plans the next search.
+/// Finds the files whose holders have not renewed their leases within the hard limit, and schedules the next search.
 ///
 /// # Errors
 /// The store failed.

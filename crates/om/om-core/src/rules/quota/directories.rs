@@ -1,7 +1,7 @@
 //! The quotas of directories.
 //!
-//! The leader checks them before it logs a write, against the derived sums and what it has admitted since those were flushed. So a
-//! quota is set, and a tree moved or deleted, without counting any rows, and apply knows nothing of them.
+//! The leader checks these quotas before it logs a write, against the derived sums plus the writes that it has admitted since the sums were
+//! flushed. So setting a quota, and moving or deleting a tree, counts no rows, and apply does not check directory quotas.
 
 use std::collections::BTreeMap;
 
@@ -34,9 +34,9 @@ use crate::rules::{lease, parts};
 pub struct Demand {
     /// The object id of the directory.
     pub directory: u64,
-    /// It changes when the quota is set.
+    /// The update id of the directory, which changes when its quota is set.
     pub generation: u64,
-    /// A directory whose content comes in addition. Its sums must be flushed.
+    /// A directory that a rename moves here, and whose content therefore counts too. Its sums must be flushed.
     pub moved: Option<u64>,
     bucket: u64,
     path: String,
@@ -96,7 +96,7 @@ impl Demand {
 pub(crate) struct RestoreDemands<'a> {
     ns: &'a Namespace<'a>,
     bucket: &'a Bucket,
-    /// Each with what is added before anything is removed.
+    /// The net demand on each directory, and the amount that is added there before anything is removed.
     by_directory: BTreeMap<u64, (Demand, Amount)>,
 }
 
@@ -139,7 +139,7 @@ impl<'a> RestoreDemands<'a> {
     }
 }
 
-/// The demands of one batch of a restore. Without a session there was no plan, so each batch must fit. Such a client deletes first.
+/// The demands of one batch of a restore. A restore without a session has no plan, so each batch must fit. Its client sends the deletions first.
 fn of_restore_batch(restore: &Restore, ns: &Namespace<'_>) -> Result<Vec<Demand>, Failure> {
     let bucket = ns.bucket(&restore.volume, &restore.bucket)?;
     let Some(mut sum) = RestoreDemands::new(ns, &bucket).filter(|_| !restore.deletes) else {
@@ -155,7 +155,7 @@ fn of_restore_batch(restore: &Restore, ns: &Namespace<'_>) -> Result<Vec<Demand>
 enum Growth<'a> {
     /// The name is created.
     Name,
-    /// It becomes a file of the size in the arguments.
+    /// The name becomes a file of the size in the arguments.
     File(&'a KeyArgs),
     Commit(&'a om_proto::CommitKeyRequest),
     Upload(&'a KeyArgs),
@@ -206,10 +206,10 @@ fn growth<'a>(operation: &'a Operation, r: &'a OmRequest) -> Option<([&'a str; 3
                 .complete_multi_part_upload_request
                 .as_ref()
                 .and_then(|it| of(&it.key_args, Growth::Upload(&it.key_args))),
-            Type::RenameKey => r.rename_key_request.as_ref().map(|it| {
-                let args = &it.key_args;
+            Type::RenameKey => r.rename_key_request.as_ref().map(|rename| {
+                let args = &rename.key_args;
                 (
-                    [&*args.volume_name, &args.bucket_name, &it.to_key_name],
+                    [&*args.volume_name, &args.bucket_name, &rename.to_key_name],
                     Growth::Rename { from: &args.key_name, is_exact: false },
                 )
             }),
@@ -218,7 +218,7 @@ fn growth<'a>(operation: &'a Operation, r: &'a OmRequest) -> Option<([&'a str; 3
     }
 }
 
-/// The demands of a prepared request. Those of one path have the innermost directory first.
+/// The demands of a prepared request. The demands of one path are ordered from the innermost directory outwards.
 ///
 /// # Errors
 /// The bucket was deleted meanwhile, or the store failed.
@@ -254,7 +254,7 @@ pub fn demands(
             if it.recovery()
                 || path.file().is_some_and(|file| lease::closes_acknowledged(it, file)) =>
         {
-            // It cannot be rejected, but counts for the next write.
+            // This commit must not be rejected, but its size counts against the next write.
             return Ok(of_path(&bucket, &path, None, Amount::new(size(&it.key_args)?, 0))
                 .map(Demand::unlimited)
                 .collect());
@@ -302,7 +302,7 @@ impl Demand {
         if session == 0 {
             return self;
         }
-        // A directory that the restore has brought back gets all that it had.
+        // A directory that this restore has created gets all its former content, whatever its quota.
         if At::index_of(self.directory) > Some(session) {
             return self.unlimited();
         }
@@ -317,7 +317,7 @@ impl Demand {
     }
 }
 
-/// A rename from `source` adds nothing to the directories above both names.
+/// The demands of adding `more` at `path`. A rename from `source` adds nothing to the directories above both names.
 fn of_path(
     bucket: &Bucket,
     path: &InodePath,

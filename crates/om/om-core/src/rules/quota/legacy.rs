@@ -1,4 +1,4 @@
-//! Where entries below [`FeatureLevel::INTEGRITY`] change a bucket's usage by another amount than that of their rows.
+//! The cases in which log entries below [`FeatureLevel::INTEGRITY`] change a bucket's usage by a different amount than their rows do.
 //!
 //! These are mistakes of Java Ozone and earlier releases, which all members of a group must make alike. Nothing is to be added here.
 

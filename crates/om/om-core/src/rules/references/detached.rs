@@ -1,4 +1,4 @@
-//! Rows that have no path in the live bucket: snapshots may still read them, and nothing may be about to delete them.
+//! Finds the rows that have no path in the live bucket. Snapshots may still read them, and they may be lost: not queued for deletion either.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -15,9 +15,9 @@ use crate::namespace::layout::Bucket;
 use crate::rows::tables::{self, parent_of};
 use crate::rules::snapshots::paths::{Directories, leaf_of};
 
-/// Keys that wait in memory at most before they are looked up in the snapshots.
+/// The maximum number of keys that wait in memory before they are looked up in the snapshots.
 const UNNAMED_KEYS_MAX: usize = 50_000;
-/// Names that the report of a lost tree gives as examples.
+/// The maximum number of names that the report of a lost tree gives as examples.
 const EXAMPLES_MAX: usize = 5;
 
 /// Keys for which a snapshot that can read them is yet to be found.
@@ -26,7 +26,7 @@ pub(super) struct Unnamed<'a> {
     bucket: &'a Bucket,
     /// Epoch and path of the active snapshots that are not checkpoints, newest first.
     snapshots: Vec<(u64, String)>,
-    /// Each with its row, and the last epoch at which it may have been there.
+    /// The waiting keys, each with its row and the last epoch at which it may have been in that row.
     keys: Vec<(RowKey, KeyInfo, u64)>,
 }
 
@@ -34,9 +34,9 @@ impl<'a> Unnamed<'a> {
     pub fn new(ns: &'a Namespace<'a>, bucket: &'a Bucket) -> Result<Self, DbError> {
         let (catalog, root) = (ns.cache().snapshots.read()?, bucket.flat_row(""));
         let state = catalog.state(&bucket.rows());
-        let snapshots = catalog.chain(&root).rev().filter(|it| {
-            it.is_active
-                && state.is_some_and(|state| !state.is_migrating || it.epoch >= state.since)
+        let snapshots = catalog.chain(&root).rev().filter(|snapshot| {
+            snapshot.is_active
+                && state.is_some_and(|state| !state.is_migrating || snapshot.epoch >= state.since)
         });
         let path =
             |row: &[u8]| format!("{}{DIRECTORY}/{}/", lossy(&root), lossy(&row[root.len()..]));
@@ -90,14 +90,14 @@ impl<'a> Unnamed<'a> {
     }
 }
 
-/// What a bucket has below neither its root nor a deleted directory.
+/// The files and directories of a bucket that are below neither its root nor a deleted directory.
 #[derive(Default)]
 struct Lost {
     directories: usize,
     files: u64,
     bytes: u64,
     examples: Vec<String>,
-    /// The directories of the files.
+    /// The parent directories of the lost files.
     parents: Reached,
 }
 

@@ -13,7 +13,8 @@ struct Count {
     names: u64,
     /// The replicated size of the blocks, which the quota repair would set.
     bytes: u64,
-    /// Java Ozone counts a key by its size, which differs for the parts of an erasure-coded key.
+    /// The lowest and the highest usage that count as right. Java Ozone counts a key by its size, which differs from the sum of its blocks for
+    /// the parts of an erasure-coded key.
     bytes_min: u64,
     bytes_max: u64,
     /// With block versioning, Java Ozone charges a name for each overwrite, so no number is the right one.

@@ -1,12 +1,13 @@
-//! What a bucket link lends.
+//! When a bucket link passes on the rights of its owner.
 //!
 //! Through a link, the S3 gateway acts as the link's owner for the users whom a policy admits. It cannot act as the owner of the source
 //! instead, because a policy allows the link's name, and says nothing of where that leads. So there is one rule:
 //!
-//! **A link lends the rights of its owner only for where this owner, or an administrator, has pointed it.**
+//! **A link passes on the rights of its owner only for the target that this owner, or an administrator, has chosen.**
 //!
-//! [`check_change`] and [`assign_owner`] keep a user from making a link in another's name. The [`LinkRule`] of a caller keeps a user from
-//! redirecting another's link, and is asked whenever a request follows one. That of an [`AuthorizedSource`] does so until it is applied.
+//! [`check_change`] and [`assign_owner`] keep a user from creating a link in another user's name. The [`LinkRule`] of a caller keeps a user from
+//! redirecting another user's link, and is checked whenever a request follows a link. The rule of an [`AuthorizedSource`] rejects a redirection
+//! between the authorization of a request and its apply.
 
 use std::sync::Arc;
 
@@ -57,7 +58,8 @@ impl LinkRule for Caller<'_> {
         if !(self.rules.acls_enforced && self.policies_evaluated && first.owner() == self.user) {
             return Ok(());
         }
-        // Object ids grow with the log. The owner of the source or of its volume could as well have put that data itself there.
+        // Object ids grow with the log, so a higher id means a later link. The owner of the source or of its volume may redirect, since that
+        // user could also have written the data there.
         let volume = ns.volume(&source.volume_name)?;
         let redirects = |link: &BucketInfo| {
             let owner = Caller { user: link.owner(), principal: link.owner(), ..*self };
@@ -90,7 +92,7 @@ impl AuthorizedSource {
         ) && ns.has_level(FeatureLevel::ACCOUNT)
     }
 
-    /// Must be called before the request is authorized.
+    /// Resolves the bucket of a request. This must be called before the request is authorized.
     pub fn of_request(request: &OmRequest, ns: &Namespace<'_>) -> Option<Self> {
         if !Self::is_needed(request, ns) {
             return None;
@@ -102,7 +104,7 @@ impl AuthorizedSource {
             let object = needs::of_ozone(request).into_iter().next()?.object;
             (object.volume, object.bucket?)
         };
-        // No bucket has the id 0, so a link that leads nowhere now may lead nowhere in apply.
+        // No bucket has the id 0, so a link that dangles here is rejected if it has a source at apply.
         Some(Self(ns.resolve(named.0, named.1).map_or(0, |it| it.id())))
     }
 

@@ -24,11 +24,11 @@ use crate::rules::lease;
 pub(crate) struct ModeCheck<'a> {
     ns: &'a Namespace<'a>,
     bucket: &'a Bucket,
-    /// `None` if modes do not bind the caller.
+    /// `None` if modes do not apply to the caller.
     gate: Option<&'a Gate<'a>>,
     /// The caller may give files away, set quotas and see trusted attributes.
     pub is_superuser: bool,
-    /// A check has met an inode without a mode, or one whose mode guarded nothing at its time, so Ozone's ACLs must allow the request too.
+    /// Whether Ozone's ACLs must allow the request too, because a check has met an inode without a mode, or a mode from before modes were enforced.
     pub(super) needs_acls: Cell<bool>,
 }
 
@@ -57,8 +57,8 @@ impl<'a> ModeCheck<'a> {
         Ok(check)
     }
 
-    /// The modes in a snapshot that is older than their enforcement may be a client's umask, and no `chmod` reaches them. Java Ozone,
-    /// which writes checkpoints, never enforces them.
+    /// Requires Ozone's ACLs too for a snapshot from before modes were enforced. Its modes may merely reflect a client's umask, and no `chmod`
+    /// can change them. The same holds for checkpoints, since Java Ozone never enforces modes.
     fn note_view(&self, ns: &Namespace<'_>) {
         let is_older = ns.view().is_some_and(|view| match view {
             View::History(epoch) => Some(*epoch) < attributes::enforced_since(&self.bucket.info),
@@ -110,19 +110,19 @@ impl<'a> ModeCheck<'a> {
         self.inode(inode, access, || path.text_at(position))
     }
 
-    /// The caller may reach the name. All other checks assume this one.
+    /// Checks that the caller may traverse the directories above the name. All other checks assume that this one has passed.
     pub fn traverse(&self, path: &InodePath) -> Result<(), Failure> {
         let directories =
             path.ancestors().iter().take_while(|it| self.binds() && it.is_directory());
         directories
             .enumerate()
-            .filter(|(_, it)| {
-                !it.attribute(property::PERMISSION).is_none_or(Permission::lets_all_execute)
+            .filter(|(_, directory)| {
+                !directory.attribute(property::PERMISSION).is_none_or(Permission::lets_all_execute)
             })
             .try_for_each(|(position, _)| self.at(path, Some(position), Access::EXECUTE))
     }
 
-    /// The caller may see the status.
+    /// Checks that the caller may see the status.
     pub fn status(&self, path: &InodePath) -> Result<(), Failure> {
         self.leaf(path, Access::default())
     }
@@ -131,7 +131,7 @@ impl<'a> ModeCheck<'a> {
         self.at(path, Some(path.depth), access)
     }
 
-    /// A file lists itself.
+    /// Checks that the caller may list a directory. The listing of a file is only its status.
     pub fn list(&self, path: &InodePath) -> Result<(), Failure> {
         if path.file().is_some() {
             self.status(path)
@@ -140,7 +140,7 @@ impl<'a> ModeCheck<'a> {
         }
     }
 
-    /// The caller may add the name, with its missing parents.
+    /// Checks that the caller may create the name, with its missing parents.
     pub fn link(&self, path: &InodePath) -> Result<(), Failure> {
         self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)?;
         // The creator of a trash owns it, and so could read what its user deletes.
@@ -152,7 +152,7 @@ impl<'a> ModeCheck<'a> {
         }
     }
 
-    /// The caller may take the name from its directory.
+    /// Checks that the caller may remove the name from its directory.
     pub fn unlink(&self, path: &InodePath) -> Result<(), Failure> {
         if let Some((parent, leaf)) = path.parent().zip(path.leaf()) {
             self.sticky(parent, leaf, || path.to_string())?;
@@ -161,7 +161,7 @@ impl<'a> ModeCheck<'a> {
         self.at(path, path.depth.checked_sub(1), Access::WRITE)
     }
 
-    /// The caller may delete the name with all below it.
+    /// Checks that the caller may delete the name with all below it.
     pub fn delete(&self, path: &InodePath) -> Result<(), Failure> {
         self.unlink(path)?;
         self.subtree(self.ns, path, Access::ALL)
@@ -209,7 +209,8 @@ impl<'a> ModeCheck<'a> {
         ))
     }
 
-    /// Every directory from the name down grants `access`. For a deletion, empty ones need not, but the sticky bit counts.
+    /// Checks that every directory from the name down grants `access`. A deletion needs no access to empty directories, but is subject to the
+    /// sticky bit.
     pub fn subtree(
         &self,
         ns: &Namespace<'_>,
@@ -257,7 +258,7 @@ impl<'a> ModeCheck<'a> {
         Ok(())
     }
 
-    /// The caller has begun the write with this client id or upload id. The user who completes a file becomes its owner.
+    /// Checks that the caller began the write with this client id or upload id, because the user who completes a file becomes its owner.
     fn continues_own(
         &self,
         path: &InodePath,
@@ -297,7 +298,7 @@ impl<'a> ModeCheck<'a> {
         denied(format!("Permission denied: user={user} is not the writer of {path}"))
     }
 
-    /// Checks what a request of Ozone's API needs. Returns whether that settles it.
+    /// Checks a permission that a request of Ozone's API needs. Returns whether the modes alone decide it, so that no ACL has to be checked.
     pub(super) fn settles(&self, need: &Need<'_>) -> Result<bool, Failure> {
         let Some(gate) = self.gate else { return Ok(true) };
         let Some(mut name) = need.object.key.as_deref() else {

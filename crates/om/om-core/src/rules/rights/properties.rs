@@ -1,4 +1,4 @@
-//! What a request needs for the S3 properties that it sets: an ACL, a lock or a bucket policy is more than a write.
+//! The permissions that a request needs for the S3 properties that it sets. An ACL, a lock or a bucket policy requires more than write access.
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING};
@@ -116,7 +116,7 @@ fn of_new_bucket(info: &BucketInfo) -> Vec<Need<'_>> {
     info.metadata.iter().filter_map(of_property).collect()
 }
 
-/// An empty value removes the property.
+/// A lifecycle configuration deletes keys later on the caller's behalf. An empty value only removes the property.
 fn effect_of(property: &KeyValue) -> Effect {
     let has_rules = property.key == s3_lifecycle::PROPERTY && !property.value().is_empty();
     if has_rules { Effect::Delegates(Right::Delete) } else { Effect::Immediate }

@@ -42,7 +42,7 @@ pub trait RangerPlugin: std::fmt::Debug + Send + Sync {
 /// How an OM authorizes with Ranger.
 #[derive(Clone, Debug)]
 pub struct Ranger {
-    /// Where the policies come from.
+    /// The source of the policies, which also receives the audit records.
     pub plugin: Arc<dyn RangerPlugin>,
     /// `ozonide.ranger.subtrees.checked`: deleting or renaming a directory needs DELETE on all that can be below it, and CREATE
     /// on all that can be below its new name.
@@ -109,7 +109,7 @@ impl<'a> RangerCheck<'a> {
         self.ask(right, Resource::Volume(volume), owner, |_| true).allows()
     }
 
-    /// `named` is what a denial names, in the words of Java's OM.
+    /// Requires Ranger to allow an access. A denial describes `named`, in the words of Java's OM.
     fn require(
         &self,
         gate: &Gate<'_>,
@@ -121,7 +121,7 @@ impl<'a> RangerCheck<'a> {
         if ground.allows() { Ok(ground) } else { Err(self.denial(gate, named, ground)) }
     }
 
-    /// For a permission that Java's OM does not ask for: only a deny counts.
+    /// Checks a permission that Java's OM does not ask for. Only an explicit deny rejects it.
     fn require_no_deny(
         &self,
         gate: &Gate<'_>,
@@ -226,7 +226,7 @@ impl<'a> RangerCheck<'a> {
         Ok(ground)
     }
 
-    /// What a rename or deletion in a tree affects besides the name that it gives.
+    /// Checks the names that a rename or deletion in an FSO bucket affects besides the one in the request.
     fn pass_moved_or_deleted(
         &self,
         gate: &Gate<'_>,
@@ -322,7 +322,7 @@ pub(super) fn of_bucket_properties(request: &OmRequest) -> Vec<Need<'_>> {
     needs
 }
 
-/// Whether a change of a bucket also takes its owner or an administrator, as snapshots and their schedules do.
+/// Whether a change of a bucket also requires its owner or an administrator, as snapshots and their schedules do.
 pub(super) fn is_for_owner(args: &om_proto::BucketArgs) -> bool {
     args.metadata.iter().any(|property| !property.key.starts_with(S3_PROPERTIES))
 }

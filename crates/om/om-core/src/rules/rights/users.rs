@@ -1,5 +1,5 @@
-//! One user has several names: a short name, `bob`, and principals such as `bob@REALM`, each of which can be an access id with policies
-//! and groups. They all hold under every name.
+//! Collects the policies of a user. One user has several names: a short name, `bob`, and principals such as `bob@REALM`. Each name can be an
+//! access id with its own policies and groups, and all of those apply under every name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -82,7 +82,7 @@ fn records(
     Ok(records)
 }
 
-/// The short name of an access id. That of a tenant has no other name.
+/// The short name of an access id. A tenant's access id has no other name.
 fn user_of(ns: &Namespace<'_>, rules: &Rules, access_id: &str) -> Result<String, Failure> {
     let is_of_tenant = tenants::member(ns, rules, access_id)?.is_some();
     Ok(if is_of_tenant { access_id.to_owned() } else { short_name(rules, access_id) })
@@ -97,7 +97,7 @@ pub(crate) fn all_records(
     records(ns, rules, access_id, &user_of(ns, rules, access_id)?)
 }
 
-/// Every policy that holds for a user, but the inline ones of `access_id`. Each has a name of its own:
+/// Every policy that applies to a user, except the inline ones of `access_id`. Each gets a unique name:
 ///
 /// ```text
 ///  <group>/<policy>          an inline policy of a group
@@ -144,7 +144,7 @@ fn inherited(
     Ok(policies)
 }
 
-/// The policies that hold for an access id beside its inline ones.
+/// The policies that apply to an access id besides its inline ones.
 pub(crate) fn inherited_policies(
     ns: &Namespace<'_>,
     rules: &Rules,
@@ -167,7 +167,7 @@ pub(crate) fn names_with_policies(
     Ok(inline.chain(attached.map(|record| record.name)).collect())
 }
 
-/// Every policy that holds for an access id.
+/// Every policy that applies to an access id.
 pub(crate) fn all_policies(
     ns: &Namespace<'_>,
     rules: &Rules,
@@ -176,7 +176,7 @@ pub(crate) fn all_policies(
     policies(ns, rules, access_id, &user_of(ns, rules, access_id)?)
 }
 
-/// Every policy that holds for an access id whose short name is known.
+/// Every policy that applies to an access id whose short name is known.
 pub(super) fn policies(
     ns: &Namespace<'_>,
     rules: &Rules,

@@ -18,7 +18,7 @@ struct Holders {
     committed: [u32; 2],
     open: [u32; 2],
     queued: u32,
-    /// The key that was counted last. One that lists a block twice counts once.
+    /// The number of the key that was counted last, so that a key that lists a block twice counts once.
     last_key: usize,
 }
 
@@ -71,7 +71,7 @@ fn holders(changes: &[ChangedRow]) -> BTreeMap<Block, Holders> {
                     *counter += u32::from(is_first);
                 };
                 match change.role {
-                    // Its earlier lists are copies of those of the key that it will replace.
+                    // The earlier block lists of an open key are copies of those of the key that it will replace.
                     Role::OpenKey => key.latest_blocks().for_each(count),
                     _ => key.blocks().for_each(count),
                 }
@@ -89,7 +89,7 @@ fn commits_empty_key(changes: &[ChangedRow]) -> bool {
     committed(changes).flat_map(|change| &change.new_keys).any(|key| key.size == 0)
 }
 
-/// An hsynced file has its blocks in an open key and in a visible one. For each changed row that is one of them, the blocks of the other.
+/// An hsynced file has its blocks in an open key and in a visible key. For each changed row that is one of the two, returns the blocks of the other.
 fn blocks_of_other_halves(
     ns: &Namespace<'_>,
     changes: &[ChangedRow],
@@ -110,7 +110,7 @@ fn blocks_of_other_halves(
     Ok(halves.iter().flat_map(key::blocks).map(key::block_of).collect())
 }
 
-/// The blocks of a closed key add up to its size. One that was stored otherwise may still be moved and edited.
+/// Checks that the blocks of a closed key add up to its size. A key that was already stored with a mismatch may still be moved and edited.
 fn check_sizes(changes: &[ChangedRow]) -> Result<(), Violation> {
     let mismatch = |key: &KeySummary| Some((key.size, key.length())).filter(|it| it.0 != it.1);
     let stored: FxHashSet<_> =

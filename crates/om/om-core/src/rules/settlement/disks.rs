@@ -1,4 +1,5 @@
-//! Rejects a transaction that would harm a block volume. Unlike the other checks, this one is expected to fail: no handler knows disks.
+//! Rejects a transaction that would harm a block volume. Unlike the other checks, this one can fail without a bug: handlers leave the protection
+//! of disks to it.
 
 use std::ops::ControlFlow;
 
@@ -22,11 +23,11 @@ use crate::rules::key_table::COPYING;
 pub(crate) enum DiskAccess {
     #[default]
     None,
-    /// It may be from a server or command of data format 4.
+    /// The request may be from a server or command of data format 4, which does not mark its requests.
     Unmarked,
-    /// It may add what a restored clone shares with a disk.
+    /// The request may add the keys that a restored clone shares with a disk.
     Restore,
-    /// A client of block volumes has sent it, or it keeps the content of every visible key.
+    /// A client of block volumes has sent the request, or the operation keeps the content of every visible key.
     Any,
 }
 
@@ -53,7 +54,7 @@ pub(super) fn check(
                     || disks.may_regain(&name)?)
             }
             Some(Protection::Full) => true,
-            // A copy is being made.
+            // A key-by-key copy of a disk is being written.
             Some(Protection::Partial) if change.old.is_none() || name.ends_with(COPYING) => false,
             Some(Protection::Partial) => {
                 intent.disks != DiskAccess::Unmarked
@@ -91,8 +92,8 @@ fn locate(journal: &Journal, change: &ChangedRow) -> Option<(Bucket, String)> {
     None
 }
 
-/// Whether only ACLs, tags or times change, or the attributes of a directory. That must not get a mode, which would replace the ACL
-/// that the disk's writers share, and which no call removes.
+/// Whether only ACLs, tags or times change, or the attributes of a directory. A directory must not get a mode, though: the mode would replace
+/// the ACL that the disk's writers share, and no call removes a mode.
 fn keeps_content(change: &ChangedRow) -> Result<bool, Failure> {
     let Some((old, new)) = change.old.clone().zip(change.new.clone()) else { return Ok(false) };
     if change.role == Role::Directory {
@@ -106,7 +107,8 @@ fn keeps_content(change: &ChangedRow) -> Result<bool, Failure> {
     Ok(old == new)
 }
 
-/// Whether a server or command of data format 4 makes such a change. A recursive deletion begins with the newest checkpoint.
+/// Whether a server or command of data format 4 makes such a change in normal operation. Removing the newest checkpoint counts only for a disk
+/// that is being deleted, since a recursive deletion begins with that key.
 fn is_routine(
     disks: DiskKeys<'_>,
     change: &ChangedRow,

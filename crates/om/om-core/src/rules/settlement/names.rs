@@ -72,7 +72,7 @@ fn is_reachable(ns: &Namespace<'_>, changed: &Directories<'_>, mut row: Bytes) -
             Some(Location::Queued) => return true,
             Some(Location::Row(row)) => Bytes::clone(row),
             None => match ns.journal.as_ref().and_then(|journal| journal.directory_row(parent)) {
-                // It was found by its path, and no directory has moved since.
+                // The parent was found by its path, and no directory has moved since.
                 Some(_) if changed.is_empty() => return true,
                 Some(row) => row,
                 None => return false,

@@ -22,12 +22,12 @@ use crate::rows::summary::Role;
 use crate::rows::tables::{self, Table};
 use crate::rows::{acl, attributes};
 
-/// The numbers of the metadata, the ACL and the owner in a `KeyInfo`.
+/// The field numbers of the metadata, the ACL and the owner in a `KeyInfo`.
 const KEY_FIELDS: [u32; 3] = [11, 13, 20];
-/// The same in a `DirectoryInfo`.
+/// The numbers of the same fields in a `DirectoryInfo`.
 const DIRECTORY_FIELDS: [u32; 3] = [4, 5, 9];
 
-/// The [`KEY_FIELDS`].
+/// A `KeyInfo` of which only the [`KEY_FIELDS`] are decoded.
 #[derive(Message)]
 struct Grants {
     #[prost(message, repeated, tag = "11")]
@@ -102,8 +102,8 @@ fn widened_part(
     if attributes::get(&new.metadata, DELETE_MARKER).is_some() {
         return Ok(None);
     }
-    let [old_mode, new_mode] = [&old, &new].map(|it| {
-        attributes::get(&it.metadata, property::PERMISSION)
+    let [old_mode, new_mode] = [&old, &new].map(|grants| {
+        attributes::get(&grants.metadata, property::PERMISSION)
             .filter(|_| has_modes)
             .map(Permission::parse)
     });
@@ -143,7 +143,8 @@ impl Grants {
     }
 }
 
-/// Which users another group or ACL admits is unknown here, and so is what a mode gains over the Ozone ACL that it replaces.
+/// Whether the new mode may grant more than the old one. Any change of the group or the POSIX ACL counts, as does gaining or losing a mode,
+/// because the users that these admit are unknown here.
 fn is_wider_mode(old: Option<Permission<'_>>, new: Option<Permission<'_>>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return old.is_some() != new.is_some() };
     // The sticky bit takes a right away.

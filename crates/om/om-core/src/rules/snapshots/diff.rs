@@ -313,12 +313,13 @@ impl<'a> Comparison<'a> {
     fn classify(&self, old: &Object, new: &Object) -> Result<(bool, bool), DbError> {
         let has_moved = old.row != new.row;
         if old.row.slot == tables::DIRECTORY.slot {
-            let attributes = |side: &Side<'_>, it: &Object| {
-                side.ns.get(&tables::DIRECTORY, &it.row.row).map(|it| {
-                    it.map(|mut it| {
-                        it.metadata
+            let attributes = |side: &Side<'_>, object: &Object| {
+                side.ns.get(&tables::DIRECTORY, &object.row.row).map(|found| {
+                    found.map(|mut directory| {
+                        directory
+                            .metadata
                             .retain(|pair| om_proto::inode::property::is_reserved(&pair.key));
-                        (it.acls, it.metadata)
+                        (directory.acls, directory.metadata)
                     })
                 })
             };

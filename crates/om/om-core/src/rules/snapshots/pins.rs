@@ -13,7 +13,7 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::rows::records::Pin;
 
-/// The most restores that may run in one bucket at a time.
+/// The maximum number of restores that run in one bucket at a time.
 const PINS_MAX: usize = 256;
 
 impl BucketState {

@@ -168,8 +168,8 @@ pub(crate) fn unlink(ns: &mut Namespace<'_>, ids: &[Uuid]) -> Result<(), DbError
     let catalog = ns.cache().snapshots.read()?;
     let is_gone = |id: &Uuid| ids.contains(id);
     let gone: Vec<_> = ids.iter().filter_map(|id| catalog.by_id(*id)).cloned().collect();
-    let follows = |it: &&std::sync::Arc<crate::namespace::catalog::Entry>| {
-        !is_gone(&it.id) && it.previous.iter().chain(&it.global_previous).any(is_gone)
+    let follows = |entry: &&std::sync::Arc<crate::namespace::catalog::Entry>| {
+        !is_gone(&entry.id) && entry.previous.iter().chain(&entry.global_previous).any(is_gone)
     };
     let mut successors: Vec<_> =
         catalog.entries().filter(follows).map(|it| it.row.clone()).collect();

@@ -153,8 +153,8 @@ impl Comparison<'_> {
         Ok(differences)
     }
 
-    /// The difference while a directory holds the files of two times, and so opens for neither. If it had another owner, it belongs to
-    /// `interim_owner`, or else stays with the present one.
+    /// Returns the difference for a directory that holds both restored and newer files, and so grants only what both its modes grant. If it had
+    /// another owner, it goes to `interim_owner`, or stays with the present owner if that is `None`.
     pub fn without_widening(
         &self,
         difference: Difference,
@@ -182,7 +182,7 @@ impl Comparison<'_> {
         (!diff::has_same_content(&info, &old.info)).then_some(info)
     }
 
-    /// Rejects a restore into a directory that another user has created in the place of a private one, and who would get its files.
+    /// Rejects a restore into a directory that another user has created in place of a private one, because that user would get the restored files.
     pub fn check_same_owner(&self, difference: &Difference) -> Result<(), Failure> {
         let Difference { name, old: Some(old), live: Some(live) } = difference else {
             return Ok(());
@@ -192,7 +192,7 @@ impl Comparison<'_> {
             old.directory_id().zip(live.directory_id()).is_some_and(|(old, live)| old != live);
         let owner = now.map_or(live.info.owner_name(), |it| it.owner);
         // Apply cannot look up groups, so the user may be in any.
-        let was_open = |it: &Permission<'_>| it.allows(owner, |_| None, Access::READ_EXECUTE);
+        let was_open = |mode: &Permission<'_>| mode.allows(owner, |_| None, Access::READ_EXECUTE);
         let Some(then) = then.filter(|it| it.owner != owner && !was_open(it)) else {
             return Ok(());
         };

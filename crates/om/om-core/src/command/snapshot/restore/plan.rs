@@ -18,7 +18,7 @@ use crate::rules::quota::directories::{RestoreDemands, has_quotas};
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
-/// The most keys and directories that one restore changes.
+/// The maximum number of keys and directories that one restore changes.
 const CHANGES_MAX: usize = 10_000_000;
 /// The size of a page. Each page takes a comparison of its own, so pages are large.
 const PAGE_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 16 << 20 };
@@ -117,11 +117,11 @@ pub fn plan(
     Ok(plan)
 }
 
-/// Sorts in the order of execution.
+/// A step of a plan. Steps sort in the order of their execution.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Change(RestoreStep),
-    /// See [`directory_to_open`]. A directory follows those in it.
+    /// Widens the access to a directory; see [`directory_to_open`]. A directory sorts after those in it.
     Open(Reverse<String>),
 }
 
@@ -160,7 +160,7 @@ struct Page {
 }
 
 impl Page {
-    /// A disk may delete log keys until it has the pins of its restored clones, so the rest is compared again after those.
+    /// Ends the page after the pins of restored clones. A disk may delete log keys until it has those pins, so the rest is compared again afterwards.
     fn end_after_pins(&mut self) {
         let is_pin = |step: &Step| match step {
             Step::Change(it) => !it.deletes && RestorePhase::of(&it.name) == RestorePhase::Pins,

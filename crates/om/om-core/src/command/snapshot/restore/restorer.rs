@@ -49,7 +49,7 @@ impl Restorer<'_, '_> {
         Ok(())
     }
 
-    /// Gives a directory the access that [`Self::restore`] has withheld. That has counted it already.
+    /// Gives a directory the access that [`Self::restore`] has withheld. That call has already counted the directory as changed.
     fn open_directory(&mut self, name: &str) -> Result<(), Failure> {
         let difference = self.comparison().of_name(name)?;
         if let Some((old, live)) = difference.and_then(|it| it.old.zip(it.live))
@@ -76,7 +76,7 @@ impl Restorer<'_, '_> {
             self.comparison().check_same_owner(&own)?;
         }
         let Some(own) = self.comparison().without_widening(own, replaces.then_some(user))? else {
-            // It changes after the deletions.
+            // The directory changes only after the deletions, when it is opened.
             self.done.changed += u32::from(replaces);
             return Ok(true);
         };
@@ -192,7 +192,7 @@ impl Restorer<'_, '_> {
         key_table::put_key(self.ns, &self.bucket, new, self.when).map(drop)
     }
 
-    /// Whether a file whose id HDFS clients see gets other bytes. Engines cache data by that id.
+    /// Whether a file whose id HDFS clients see gets other bytes. It then needs a new id, because query engines cache data by that id.
     fn needs_new_id(&self, old: &KeyInfo, live: &KeyInfo) -> bool {
         let extent = |block: &KeyLocation| (key::block_of(block), block.offset, block.length);
         self.ns.has_level(FeatureLevel::INTEGRITY)

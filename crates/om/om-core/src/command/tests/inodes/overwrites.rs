@@ -6,7 +6,7 @@ use super::requests::*;
 use super::*;
 
 impl Om {
-    /// Returns the owner and the mode.
+    /// Writes a file as `user`, and returns its owner and mode.
     fn write_file(&mut self, user: &str, name: &str, umask: Option<&str>) -> (String, u32) {
         let mut create = create_key(name, 3);
         let args = &mut create.create_key_request.as_mut().unwrap().key_args;

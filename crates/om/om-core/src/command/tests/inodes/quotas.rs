@@ -6,7 +6,7 @@ use super::requests::{allocate, creations};
 use super::*;
 use crate::rules::quota::{Amount, directories};
 
-/// `dir` has two names and 30 bytes; `other` has two names and 15 bytes.
+/// A bucket in which `dir` uses two names and 30 bytes, and `other` two names and 15 bytes.
 fn filled() -> Om {
     let mut om = Om::with_hsync(TREE);
     om.ok(buckets::link("link", "buck"));

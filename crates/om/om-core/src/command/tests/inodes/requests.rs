@@ -187,14 +187,14 @@ pub fn reads(name: &str) -> Vec<OmRequest> {
         args(&format!(".snapshot/one/{name}")),
         KeyArgs { bucket_name: "link".into(), ..args(name) },
     ];
-    let of = |it: KeyArgs| {
+    let of = |key_args: KeyArgs| {
         [
-            request!(LookupKey, lookup_key_request, key_args: it.clone()),
-            request!(LookupFile, lookup_file_request, key_args: it.clone()),
-            request!(GetKeyInfo, get_key_info_request, key_args: it.clone()),
-            request!(GetKeyInfo, get_key_info_request, key_args: it.clone(), assume_s3_context: Some(true)),
-            request!(GetObjectTagging, get_object_tagging_request, key_args: it.clone()),
-            query(&it.key_name, Question::Xattrs(Names::default())),
+            request!(LookupKey, lookup_key_request, key_args: key_args.clone()),
+            request!(LookupFile, lookup_file_request, key_args: key_args.clone()),
+            request!(GetKeyInfo, get_key_info_request, key_args: key_args.clone()),
+            request!(GetKeyInfo, get_key_info_request, key_args: key_args.clone(), assume_s3_context: Some(true)),
+            request!(GetObjectTagging, get_object_tagging_request, key_args: key_args.clone()),
+            query(&key_args.key_name, Question::Xattrs(Names::default())),
         ]
     };
     ways.into_iter().flat_map(of).collect()

@@ -233,8 +233,9 @@ impl Cluster {
         let (ns, bucket) = (self.om.ns(), self.bucket());
         let mut migration =
             self.migration.take().or_else(|| Migration::plan(&ns, bucket.clone()).unwrap());
-        let step =
-            migration.as_mut().and_then(|it| it.next(&ns, &|id| self.open(id), limit).unwrap());
+        let step = migration
+            .as_mut()
+            .and_then(|migration| migration.next(&ns, &|id| self.open(id), limit).unwrap());
         self.migration = migration.filter(|_| step.is_some());
         let Some(step) = step.or_else(|| self.cursor.next(&ns, &bucket, limit).unwrap()) else {
             return false;

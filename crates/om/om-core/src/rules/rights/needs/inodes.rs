@@ -27,8 +27,8 @@ pub(crate) fn of_change<'a>(
             vec![to_edit(volume, bucket, path)]
         }
         Action::Concat(sources) => {
-            let taken = sources.names.iter().flat_map(|it| {
-                [on_name(volume, bucket, it, Right::Read), to_delete(volume, bucket, it)]
+            let taken = sources.names.iter().flat_map(|source| {
+                [on_name(volume, bucket, source, Right::Read), to_delete(volume, bucket, source)]
             });
             taken.chain([to_edit(volume, bucket, path)]).collect()
         }
@@ -52,7 +52,7 @@ pub(crate) fn of_change<'a>(
     })
 }
 
-/// `name` is the path within its snapshot, if it is in one.
+/// The permissions that a query needs. `name` is its path, relative to the snapshot if the path is in one.
 pub(crate) fn of_query<'a>(
     query: &'a Query,
     name: &str,

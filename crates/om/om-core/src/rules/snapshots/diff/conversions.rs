@@ -53,7 +53,7 @@ pub(crate) fn follow_conversion(
     let leads_to = |from, (_, to): Block| {
         blocks::get(ns, from).map(|found| found.is_some_and(|it| it.converted_to == Some(to)))
     };
-    // Nothing else replaces the blocks of a key and keeps its generation.
+    // Only a conversion replaces the blocks of a key and keeps its generation.
     let is_same_write = key.update_id() != 0
         && (key.object_id, key.update_id) == (other.object_id, other.update_id);
     let is_converted = is_same_write

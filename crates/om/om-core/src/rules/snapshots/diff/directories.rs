@@ -1,7 +1,7 @@
 //! The diff as HDFS reports it, and as `distcp -diff` applies it.
 //!
-//! It has the paths of the earlier state. A directory whose entries differ is modified, and is followed by them. Nothing inside a
-//! created or deleted directory is reported.
+//! The report uses the paths of the earlier state. A directory whose entries differ is reported as modified, followed by those entries. Nothing
+//! inside a created or deleted directory is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +18,11 @@ use crate::namespace::layout::Bucket;
 use crate::rows::key::{self, block_of};
 use crate::rows::{attributes, names, tables};
 
-/// The report is one response.
+/// The maximum number of changes, since the whole report must fit into one response.
 const CHANGES_MAX: usize = 500_000;
 
 impl Side<'_> {
-    /// A directory has only the metadata of a key.
+    /// Reads an object as a key. For a directory, only the metadata are filled in.
     fn key_of(&self, object: &Object) -> Result<KeyInfo, Failure> {
         let RowKey { slot, row } = &object.row;
         if *slot != tables::DIRECTORY.slot {

@@ -19,11 +19,11 @@ use crate::rules::quota::{self, Amount, UNLIMITED};
 use crate::rules::snapshots::blocks::{self, Block};
 use crate::rules::versions;
 
-/// The change in a number.
+/// The change in a count.
 #[derive(Clone, Copy, Default)]
 struct Change {
     net: i64,
-    /// Before anything is removed.
+    /// The increase before anything is removed.
     peak: i64,
 }
 
@@ -39,7 +39,7 @@ impl Change {
 struct BlockChange {
     /// The change in the number of live keys that have the block.
     keys: Change,
-    /// What each of them is charged.
+    /// The amount that each of those keys is charged for the block.
     charge: Amount,
     /// A snapshot has the block, although it may have no old row yet.
     is_in_snapshot: bool,
