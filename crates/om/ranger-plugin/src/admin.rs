@@ -13,7 +13,7 @@ use crate::Settings;
 use crate::endpoint::{Credentials, Endpoint, Response, has_kerberos};
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
-/// In the body of a 404 if the service was deleted or disabled. Any other 404 may be a proxy's.
+/// The text in the body of a 404 if the service was deleted or disabled. Any other 404 may come from a proxy.
 const NO_SERVICE: &str = "RANGER_ERROR_SERVICE_NOT_FOUND";
 
 /// The documents that Ranger Admin serves for a service. Each has a version of its own.
@@ -29,7 +29,7 @@ pub enum Document {
 }
 
 impl Document {
-    /// In the order of their download, in which roles and tags are at least as new as the policies that name them.
+    /// All documents in the order of their download, which makes roles and tags at least as new as the policies that name them.
     pub const ALL: [Self; 3] = [Self::Policies, Self::Roles, Self::Tags];
 
     pub(crate) fn cache_suffix(self) -> &'static str {
@@ -55,7 +55,7 @@ impl fmt::Display for Document {
 #[derive(Clone, Copy)]
 pub(crate) struct Known {
     pub version: i64,
-    /// When it took effect, in milliseconds since 1970.
+    /// When the version took effect, in milliseconds since 1970.
     pub activated_ms: u64,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    /// `site` has the daemon's login.
+    /// Creates the client. `site` configures the daemon's Kerberos login.
     pub fn new(site: &Configuration, settings: &Settings) -> anyhow::Result<Self> {
         let files = &settings.files;
         let is_plain = files.is_on("forceNonKerberos")?;
@@ -101,7 +101,7 @@ impl Admin {
         })
     }
 
-    /// Downloads a document unless it is `known`. If `compile` rejects it, the next server is asked.
+    /// Downloads a document unless its version is `known`. If `compile` rejects the download, the next server is tried.
     pub async fn download<T: Send + 'static>(
         &mut self,
         document: Document,

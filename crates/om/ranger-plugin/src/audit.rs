@@ -1,4 +1,4 @@
-//! Ranger's audit. Each destination has a bounded queue and a task of its own, so that no request and no other destination waits for it.
+//! Ranger's audit. Each destination has its own bounded queue and task, so that a slow one delays neither requests nor the other destinations.
 //!
 //! ```text
 //!  decision ─► Event ─┬─► queue ─► file.rs
@@ -78,7 +78,7 @@ impl Destination {
         }
     }
 
-    /// Passes batches to `write` on a blocking thread until `stop`, and then the rest. A batch that fails is lost.
+    /// Passes batches to `write` on a blocking thread until `stop` is cancelled, and then the remaining records. A batch whose write fails is lost.
     async fn drain(
         self: Arc<Self>,
         write: impl FnMut(&[Arc<Event>]) -> anyhow::Result<()> + Send + 'static,

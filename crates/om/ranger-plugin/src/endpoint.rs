@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::settings::Files;
 
 const RESPONSE_BYTES_MAX: usize = 512 << 20;
-/// A whole response may take this many read timeouts.
+/// The time limit for a whole response, as a multiple of the read timeout.
 const READ_TIMEOUTS_MAX: u32 = 10;
 const TLS_PREFIX: &str = "xasecure.policymgr.clientssl.";
 
@@ -32,7 +32,7 @@ pub(crate) enum Credentials {
 }
 
 impl Credentials {
-    /// A password if there is one, and else the daemon's Kerberos login. The cluster's own keys are never sent to another service.
+    /// Chooses the password if there is one, and otherwise the daemon's Kerberos login. The cluster's own keys are never sent to another service.
     pub fn choose(
         site: &Configuration,
         user: Option<String>,
@@ -88,7 +88,7 @@ impl Response {
 
 pub(crate) struct Endpoint {
     client: HttpClient<Full<Bytes>>,
-    /// The server that has last succeeded comes first.
+    /// The URLs of the servers, beginning with the one that succeeded last.
     urls: Vec<String>,
     credentials: Credentials,
     read_timeout: Duration,
@@ -157,7 +157,7 @@ impl Endpoint {
     }
 }
 
-/// Opens the stores for TLS if one of the URLs needs them.
+/// Builds the HTTP client, and opens the stores for TLS if one of the URLs needs them.
 pub(crate) fn client(
     site: &Configuration,
     files: &Files,

@@ -1,4 +1,4 @@
-//! What the OM holds of Ranger: the current engine, the audit, and their health.
+//! The OM's Ranger plugin: the current engine, the audit, and their health.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -22,25 +22,25 @@ use crate::refresh::Refresher;
 
 /// How long a start waits for the first download, so that it does not serve with outdated cached policies.
 const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Without any policies, Ranger Admin is asked this often.
+/// The poll interval while the plugin has no policies at all.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// The disk of the audit may hang.
+/// How long a stop waits for the audit, whose disk may hang.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many of the things that cannot be evaluated `ozone admin status` names.
+/// The maximum number of unsupported features that `ozone admin status` lists.
 const UNSUPPORTED_SHOWN_MAX: usize = 10;
 
 #[derive(Default, Debug)]
 struct Health {
     /// When Ranger Admin last confirmed all documents.
     confirmed: Option<Instant>,
-    /// Of the last poll.
+    /// The failures of the last poll.
     failures: Vec<String>,
     failed_polls: u64,
     cache_failure: Option<String>,
     unsupported: Vec<String>,
 }
 
-/// The tasks of a [`Plugin`]. They end when this is dropped.
+/// The tasks of a [`Plugin`], which end when this value is dropped.
 pub struct Running {
     guard: DropGuard,
     tasks: Vec<JoinHandle<()>>,
@@ -67,7 +67,7 @@ pub struct Plugin {
 }
 
 impl Plugin {
-    /// It has no policies until it is started.
+    /// Creates a plugin, which has no policies until it is started.
     pub fn new(settings: Settings) -> Self {
         let mut engine = Engine::default();
         (engine.superusers, engine.unaudited) =
@@ -80,7 +80,7 @@ impl Plugin {
         }
     }
 
-    /// Loads the policies, and begins to follow them. `site` has the daemon's login.
+    /// Loads the policies, and begins to poll for changes. `site` configures the daemon's Kerberos login.
     ///
     /// # Errors
     /// The files for TLS cannot be used. An unreachable Ranger Admin is no error.
@@ -125,7 +125,7 @@ impl Plugin {
         !self.engine.load().policies.service_name().is_empty()
     }
 
-    /// Whether the policies are there, and the roles and tags that they depend on.
+    /// Whether the plugin has the policies, and also the roles and tags that they depend on.
     pub fn is_complete(&self) -> bool {
         self.has_policies() && self.missing().is_none()
     }
@@ -146,7 +146,7 @@ impl Plugin {
         engine.lacks_tags().then_some(Document::Tags)
     }
 
-    /// Queues the audit record of a decision. It never waits.
+    /// Queues the audit record of a decision, without blocking.
     pub fn record(&self, request: &Request<'_>, decision: &Decision<'_>) {
         if let Some(audit) = self.audit.get() {
             audit.record(request, decision, || self.engine.load().policies.service_type_id());
@@ -222,7 +222,7 @@ impl Plugin {
         found
     }
 
-    /// Adds its metrics.
+    /// Adds the plugin's metrics.
     pub fn collect(&self, records: &mut Records) {
         let (health, engine) = (self.health.lock(), self.engine.load());
         let version = |version: Option<i64>| version.unwrap_or(-1) as f64;

@@ -22,13 +22,13 @@ enum Part {
 pub(crate) struct Refresher {
     plugin: Arc<Plugin>,
     admin: Admin,
-    /// By document. A cached version is not known, since Ranger Admin may have been reinstalled meanwhile.
+    /// The downloaded version of each document. A cached version does not count, since Ranger Admin may have been reinstalled meanwhile.
     known: [Option<Known>; 3],
     /// The next engine, which takes effect as a whole.
     engine: Engine,
-    /// Tags are compiled anew with each service definition.
+    /// The JSON of the tags, which are recompiled with each new service definition.
     tags_json: Option<Bytes>,
-    /// By document: downloads that are not in the cache directory yet.
+    /// For each document, the download that is not in the cache directory yet.
     uncached: [Option<Bytes>; 3],
 }
 
@@ -66,7 +66,8 @@ impl Refresher {
         self.plugin.activate(self.engine.clone());
     }
 
-    /// Downloads what has changed. If roles or tags fail, new policies still take effect, since they may revoke something.
+    /// Downloads the documents that have changed. If the download of roles or tags fails, new policies still take effect, since they may revoke
+    /// access.
     pub async fn poll(&mut self) {
         let (mut has_changed, mut failures) = (false, Vec::new());
         for document in Document::ALL {
@@ -113,7 +114,7 @@ impl Refresher {
         self.plugin.note_cache(failure.map(|error| format!("{error:#}")));
     }
 
-    /// Policies come last, so that cached ones never lack their roles and tags.
+    /// Writes new downloads to the cache directory. Policies come last, so that cached policies never lack their roles and tags.
     async fn write_cache(&mut self) -> anyhow::Result<()> {
         for document in Document::ALL.into_iter().rev() {
             let uncached = &mut self.uncached[document as usize];
@@ -172,7 +173,7 @@ impl Refresher {
         }
     }
 
-    /// As Ranger's plugin does, it also sets the cached policies aside, so that a restart does not bring them back.
+    /// Drops the policies of a deleted service. As in Ranger's plugin, their cache file is renamed, so that a restart does not bring them back.
     async fn drop_policies(&mut self) {
         (self.known, self.uncached) = Default::default();
         if self.plugin.has_policies() {

@@ -85,7 +85,7 @@ pub struct Review {
     pub ignored: Vec<String>,
 }
 
-/// All of the plugin's files, merged. It has passwords, and so is not printed.
+/// The settings of all of the plugin's files, merged. They include passwords, so `Debug` does not print them.
 pub(crate) struct Files(pub Configuration);
 
 impl std::fmt::Debug for Files {
@@ -95,7 +95,7 @@ impl std::fmt::Debug for Files {
 }
 
 impl Files {
-    /// Reads them in Ranger's order, in which later ones win.
+    /// Reads the files in Ranger's order, in which later ones override earlier ones.
     fn read(site: &Configuration) -> anyhow::Result<Self> {
         let mut files = Self(Configuration::default());
         files.add_all(site, "ranger-ozone")?;
@@ -130,7 +130,7 @@ impl Files {
         self.switch(&format!("{PREFIX}{name}"), false)
     }
 
-    /// Ranger's installer leaves placeholders in switches, which count as their defaults.
+    /// Reads a boolean setting. Ranger's installer leaves placeholders in such settings, so an unknown value counts as the default.
     pub fn switch(&self, key: &str, default: bool) -> anyhow::Result<bool> {
         let value = self.0.get(key)?.map(|value| value.to_ascii_lowercase());
         Ok(match value.as_deref() {
@@ -265,7 +265,7 @@ impl Settings {
     /// Opens the stores for TLS, as a start does.
     ///
     /// # Errors
-    /// One is missing, or its password is wrong.
+    /// A store is missing, or its password is wrong.
     pub fn check_tls(&self, site: &Configuration) -> anyhow::Result<()> {
         let urls = [&self.admins, self.audit.solr_urls()].concat();
         endpoint::client(site, &self.files, &urls).map(drop).context("TLS for Ranger")

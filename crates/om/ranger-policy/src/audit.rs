@@ -16,18 +16,18 @@ const FILTERS: &str = "ranger.plugin.audit.filters";
 pub(crate) enum Outcome {
     Allowed,
     Denied,
-    /// It is denied in a zone that has no policy at all.
+    /// The request is denied in a zone that has no policy at all.
     NotDetermined,
 }
 
 #[derive(Debug)]
 struct Filter {
-    /// `None` for any.
+    /// The resources that the filter applies to; `None` for any.
     resources: Option<Resources>,
-    /// The result that it is for; `None` for any.
+    /// The result that the filter applies to; `None` for any.
     outcome: Option<Outcome>,
     principals: Principals,
-    /// Empty for any.
+    /// The access types that the filter applies to; empty for any.
     accesses: Vec<String>,
     is_audited: bool,
 }
@@ -57,7 +57,7 @@ impl Filter {
         })
     }
 
-    /// In doubt, a decision is recorded.
+    /// Whether the filter applies. If that is unknown, only a filter that enables the audit applies, so that no record is missed.
     fn applies(&self, path: &Path<'_>, question: Question<'_>, outcome: Outcome) -> bool {
         let Question { request, roles, .. } = question;
         let has_access = || self.accesses.iter().any(|it| it == request.access.name());
@@ -99,7 +99,7 @@ impl Filters {
     }
 }
 
-/// Ranger Admin writes the strings of its filters in single quotes.
+/// Converts filters to JSON. Ranger Admin writes their strings in single quotes.
 fn with_double_quotes(text: &str) -> String {
     let (mut json, mut quote, mut characters) = (String::new(), None, text.chars());
     while let Some(character) = characters.next() {

@@ -36,7 +36,7 @@ impl Evaluator {
 pub(crate) enum Condition {
     /// The client's address is one of these, in which a trailing `.` or `:` makes a prefix.
     Address(Box<[String]>),
-    /// Whether the tag's `expiry_date` has passed equals this.
+    /// With `true`, the tag's `expiry_date` must have passed; with `false`, it must not have.
     Expired(bool),
     Constant(Truth),
 }
@@ -63,7 +63,7 @@ impl Condition {
         conditions.iter().map(compile).collect()
     }
 
-    /// Ranger compares addresses as text. It knows trailing wildcards, but no CIDR blocks.
+    /// Compiles a list of addresses. Ranger compares addresses as text: it supports trailing wildcards, but no CIDR blocks.
     fn of_addresses(values: &[String]) -> Self {
         let prefix_of = |value: &String| {
             let (separator, wildcard) = if value.contains('.') { ('.', ".*") } else { (':', ":*") };
@@ -84,10 +84,10 @@ impl Condition {
         match self {
             Self::Address(listed) => request.address.map_or(Truth::Unknown, |address| {
                 let address = java_text(address);
-                let is_meant = |it: &String| {
-                    *it == address || it.ends_with(['.', ':']) && address.starts_with(it)
+                let is_match = |entry: &String| {
+                    *entry == address || entry.ends_with(['.', ':']) && address.starts_with(entry)
                 };
-                listed.iter().any(is_meant).into()
+                listed.iter().any(is_match).into()
             }),
             Self::Expired(expected) => {
                 let has_expired = match tag.map_or(Expiry::Unknown, |tag| tag.expiry) {
@@ -101,7 +101,7 @@ impl Condition {
     }
 }
 
-/// Java writes all eight groups of an IPv6 address.
+/// Formats an address as Java does, which writes all eight groups of an IPv6 address.
 fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),

@@ -61,11 +61,11 @@ impl Matching {
 pub(crate) struct Definition {
     /// The levels of its resources, from the top.
     pub levels: Vec<(&'static str, Matching)>,
-    /// Otherwise Ranger ignores deny items and all exceptions.
+    /// Whether deny items and exceptions are enabled. If not, Ranger ignores them.
     pub has_denies: bool,
     pub access_type_count: usize,
     is_for_tags: bool,
-    /// The access types that another one includes, by its name in lower case.
+    /// The bits of the access types that each access type implies, by its name in lower case.
     implied: BTreeMap<String, u8>,
     evaluators: BTreeMap<String, Evaluator>,
 }
@@ -105,11 +105,13 @@ impl Definition {
         self.has_denies = denies.is_none_or(|it| it.eq_ignore_ascii_case("true"));
         self.access_type_count =
             def.access_types.iter().filter_map(|it| self.own_name(&it.name)).count();
-        let implied = def.access_types.iter().chain(&*def.marker_access_types).filter_map(|it| {
-            let included = it.implied_grants.iter().filter_map(|name| self.own_name(name));
-            let bits = included.filter_map(Access::named).fold(0, |bits, it| bits | it.bit());
-            Some((self.own_name(&it.name)?.to_ascii_lowercase(), bits))
-        });
+        let implied =
+            def.access_types.iter().chain(&*def.marker_access_types).filter_map(|access_type| {
+                let included =
+                    access_type.implied_grants.iter().filter_map(|name| self.own_name(name));
+                let bits = included.filter_map(Access::named).fold(0, |bits, it| bits | it.bit());
+                Some((self.own_name(&access_type.name)?.to_ascii_lowercase(), bits))
+            });
         self.implied = implied.collect();
         let evaluators = def.policy_conditions.iter();
         self.evaluators =
@@ -117,7 +119,7 @@ impl Definition {
         self
     }
 
-    /// For the resources of zones, which are the same for every user.
+    /// This definition without `{USER}` and `{OWNER}`, for the resources of zones, which are the same for every user.
     pub fn without_tokens(&self) -> Self {
         let mut plain = self.clone();
         plain.levels.iter_mut().for_each(|(_, matching)| matching.has_tokens = false);
@@ -132,7 +134,7 @@ impl Definition {
         access.strip_prefix(SERVICE_PREFIX).or((!access.contains(':')).then_some(access))
     }
 
-    /// The access types that an item has by this name.
+    /// The bits of the access type with this name, and of those that it implies.
     pub fn bits_of(&self, access: &str) -> u8 {
         let implied = self.implied.get(&access.to_ascii_lowercase());
         Access::named(access).map_or(0, Access::bit) | implied.copied().unwrap_or(0)

@@ -41,7 +41,7 @@ impl<T> Deref for OrEmpty<T> {
 pub(crate) type List<T> = OrEmpty<Vec<T>>;
 pub(crate) type Map<T> = OrEmpty<BTreeMap<String, T>>;
 pub(crate) type Text = OrEmpty<String>;
-/// Ranger skips `null` among names.
+/// A list of names, in which Ranger skips `null`.
 pub(crate) type Names = List<Option<String>>;
 
 /// The text of an option, which is a string in downloads and may have another type in files.

@@ -19,11 +19,11 @@ use crate::{Policies, Principals, Request, Roles, Tags, Unsupported};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct PolicyRef {
-    /// Its id in Ranger Admin.
+    /// The id of the policy in Ranger Admin.
     pub id: i64,
-    /// Its version.
+    /// The version of the policy.
     pub version: Option<i64>,
-    /// Its name.
+    /// The name of the policy.
     pub name: Box<str>,
 }
 
@@ -39,13 +39,13 @@ impl fmt::Display for PolicyRef {
 pub enum Ground<'a> {
     /// The user is one of Ranger's superusers.
     Superuser,
-    /// This policy allows it.
+    /// This policy allows the request.
     Allow(&'a PolicyRef),
-    /// This policy denies it.
+    /// This policy denies the request.
     Deny(&'a PolicyRef),
-    /// This policy may deny it, by something that cannot be evaluated.
+    /// This policy may deny the request, depending on something that cannot be evaluated.
     PossibleDeny(&'a PolicyRef),
-    /// No policy allows it.
+    /// No policy allows the request.
     NoPolicy,
 }
 
@@ -88,7 +88,7 @@ pub struct Decision<'a> {
     pub zone: &'a str,
     /// The tags of the resource.
     pub tags: Vec<&'a str>,
-    /// Whether Ranger's audit records it.
+    /// Whether Ranger's audit records the decision.
     pub is_audited: bool,
 }
 
@@ -104,7 +104,7 @@ pub struct Engine {
     pub tags: Option<Arc<Tags>>,
     /// The superusers that the plugin's own settings add to those of the service.
     pub superusers: Principals,
-    /// Likewise, those whose requests are not audited.
+    /// The principals that the plugin's own settings exclude from the audit, in addition to those of the service.
     pub unaudited: Principals,
 }
 
@@ -122,9 +122,9 @@ impl Engine {
 
         let mut decision =
             Decision { ground: Ground::NoPolicy, zone: "", tags: Vec::new(), is_audited: false };
-        let mut is_in_bare_zone = false;
+        let mut is_in_empty_zone = false;
         for zone in self.policies.zones.of(&path) {
-            is_in_bare_zone = zone.is_bare;
+            is_in_empty_zone = zone.is_empty;
             let mut evaluation = Evaluation { question, ruling: None, is_audited: false };
             if let Some(service) = &self.policies.tag_service {
                 evaluation.consult_tags(service, zone, tags.as_deref(), tokens);
@@ -143,7 +143,7 @@ impl Engine {
         decision.tags = tags.map(|(tag, _)| tag.name.as_str()).collect();
         let outcome = match decision.ground {
             ground if ground.allows() => Outcome::Allowed,
-            Ground::NoPolicy if is_in_bare_zone => Outcome::NotDetermined,
+            Ground::NoPolicy if is_in_empty_zone => Outcome::NotDetermined,
             _ => Outcome::Denied,
         };
         decision.is_audited =
@@ -154,7 +154,7 @@ impl Engine {
         decision
     }
 
-    /// What cannot be evaluated. It grants nothing, and a deny that depends on it applies.
+    /// Lists the features that cannot be evaluated. Such a feature grants nothing, and a deny that depends on it applies.
     pub fn unsupported(&self) -> Vec<Unsupported> {
         let of_tags = self.known_tags().into_iter().flat_map(|tags| &tags.unsupported);
         self.policies.unsupported.iter().chain(of_tags).cloned().collect()
@@ -214,11 +214,11 @@ impl Ruling<'_> {
     }
 }
 
-/// One request in one zone.
+/// The evaluation of one request in one zone.
 struct Evaluation<'e, 'q> {
     question: Question<'q>,
     ruling: Option<Ruling<'e>>,
-    /// A policy for the resource asks for an audit.
+    /// Whether a policy for the resource asks for an audit record.
     is_audited: bool,
 }
 
@@ -251,7 +251,7 @@ impl<'e> Evaluation<'e, '_> {
         applies != Truth::No
     }
 
-    /// `tags` is `None` if they are unknown.
+    /// Evaluates the tag policies. `tags` is `None` if the resource's tags are unknown.
     fn consult_tags(
         &mut self,
         service: &'e TagService,
@@ -294,13 +294,13 @@ impl<'e> Evaluation<'e, '_> {
         for policy in positions.into_iter().map(|position| &ordered[position]) {
             self.weigh(policy, policy.includes(path), self.question);
         }
-        // Not every key that a prefix stands for need have the tag, so an override does not lift the deny for all.
+        // A prefix stands for many keys, of which only some may have the tag, so an override does not lift the tag's deny for all of them.
         let kept = by_tags.filter(|ruling| path.is_prefix && !ruling.allows());
         self.ruling = settled.or(kept).or(self.ruling);
     }
 
-    /// Ranger's engine ends early in three cases, all with a policy of a higher priority than the tag's, and the verdict is then not
-    /// the one that the priorities suggest. Returns that verdict.
+    /// Returns Ranger's verdict in the three cases in which its engine stops early. Each involves a policy of a higher priority than the tag's,
+    /// and the verdict then differs from what the priorities suggest.
     fn against_tags(
         &self,
         by_tags: Ruling<'e>,
@@ -309,8 +309,9 @@ impl<'e> Evaluation<'e, '_> {
     ) -> Option<Ruling<'e>> {
         let question = self.question;
         let validity = |policy: &Policy| policy.validity.holds(&question.request.time_ms);
-        let is_near = |policy: &Policy| policy.resources.iter().any(|it| it.are_near(path));
-        let is_visited = |policy: &Policy| is_near(policy) && validity(policy) == Truth::Yes;
+        let is_candidate =
+            |policy: &Policy| policy.resources.iter().any(|it| it.pass_prefilter(path));
+        let is_visited = |policy: &Policy| is_candidate(policy) && validity(policy) == Truth::Yes;
         let mut own = Evaluation { question, ruling: Some(by_tags), is_audited: false };
         let mut overrides =
             ordered.iter().enumerate().take_while(|(_, it)| it.rank.priority > by_tags.priority());

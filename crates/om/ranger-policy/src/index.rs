@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 
 use crate::resource::{Level, Path, Resources};
 
-/// An entry with long lists on several levels is stored higher up, instead of once for each combination.
+/// An entry whose lists on several levels have more combinations than this is stored higher up, instead of once for each combination.
 const COMBINATIONS_MAX: usize = 256;
 
 /// Positions in the list that the index is for.
@@ -28,7 +28,7 @@ pub(crate) struct Index {
 struct Children {
     by_name: FxHashMap<Box<str>, Index>,
     by_prefix: FxHashMap<Box<str>, Index>,
-    /// Of the keys of `by_prefix`, in ascending order.
+    /// The lengths of the keys of `by_prefix`, in ascending order.
     prefix_lengths: Vec<usize>,
 }
 
@@ -58,7 +58,7 @@ impl Index {
         }
     }
 
-    /// The positions in ascending order. The path must not be a prefix.
+    /// Returns the positions of the entries that may match, in ascending order. The path must not be a prefix.
     pub fn find(&self, path: &Path<'_>) -> Positions {
         let mut found = Positions::new();
         self.collect(&path.names, &mut found);

@@ -22,7 +22,7 @@ pub(crate) struct Rank {
 }
 
 impl Rank {
-    /// Policies with equal keys are ordered by name.
+    /// The sort key. Policies with equal keys are ordered by name.
     pub fn key(self) -> impl Ord {
         Reverse((self.priority, self.can_deny, self.breadth))
     }

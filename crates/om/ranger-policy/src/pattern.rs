@@ -43,7 +43,7 @@ pub(crate) struct Pattern {
     pub prefix: Box<str>,
     /// The value has no special character, so it is its `prefix`.
     pub is_literal: bool,
-    /// Its meaning depends on the request.
+    /// The meaning of the value depends on the request, because it has a token or an expression.
     pub is_dynamic: bool,
 }
 
@@ -105,7 +105,8 @@ impl Pattern {
         Some(if self.ignores_case { fold(value) } else { Cow::Borrowed(value) })
     }
 
-    /// After a mismatch, only the last `*` takes one more character, so the time is at most the product of the two lengths.
+    /// Matches a name against the pieces. After a mismatch, only the last `*` takes one more character, so the time is at most the product of
+    /// the two lengths.
     fn glob(&self, pieces: &[Piece], name: &str, tokens: Tokens<'_>) -> bool {
         let name = name.as_bytes();
         let (mut next, mut at, mut last_run) = (0, 0, None);

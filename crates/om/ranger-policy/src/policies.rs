@@ -19,9 +19,9 @@ const ADMIN_TAG_SOURCE: &str = "org.apache.ranger.plugin.contextenricher.RangerA
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Unsupported {
-    /// Where it is, such as `the policy 7 (sales)`.
+    /// Where the feature is used, such as `the policy 7 (sales)`.
     pub place: String,
-    /// What it is, such as `the condition _expression`.
+    /// The feature, such as `the condition _expression`.
     pub feature: String,
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct TagService {
     pub definition: Definition,
     pub policies: PolicyList,
     pub filters: Filters,
-    /// Otherwise its tags come from a source that is not supported.
+    /// Whether the tags come from Ranger Admin. No other source is supported.
     pub has_tags_in_admin: bool,
 }
 
@@ -132,7 +132,7 @@ impl Policies {
     /// Reads a download or a plugin's cache file.
     ///
     /// # Errors
-    /// It is malformed, or not all policies of an Ozone service.
+    /// The JSON is malformed, or is not the complete policies of an Ozone service.
     pub fn parse(json: &[u8]) -> Result<Self, ParseError> {
         Self::of_download(document::parse(json)?)
     }
@@ -141,7 +141,7 @@ impl Policies {
     /// zones, so the policies of zones are only checked.
     ///
     /// # Errors
-    /// It is malformed, or has no policies.
+    /// The JSON is malformed, or has no policies.
     pub fn parse_export(json: &[u8]) -> Result<Self, ParseError> {
         let mut service: ServicePolicies = document::parse(json)?;
         let Some(policies) = service.policies.take_if(|_| service.service_def.is_none()) else {

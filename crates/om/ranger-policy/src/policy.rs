@@ -32,7 +32,7 @@ impl Question<'_> {
 pub(crate) enum Effect {
     Allow,
     Deny,
-    /// It may deny the request, by a fact that is not known.
+    /// The policy may deny the request, depending on a fact that is not known.
     PossibleDeny,
 }
 
@@ -169,7 +169,7 @@ impl Policy {
         self.validity.holds(&question.request.time_ms).and(|| question.meets(&self.conditions))
     }
 
-    /// `applies` says whether the policy is in force and includes the resource.
+    /// The effect of the policy on a request, if it has one. `applies` says whether the policy is in force and includes the resource.
     pub fn effect(&self, applies: Truth, question: Question<'_>) -> Option<Effect> {
         let unless =
             |items, exceptions| Item::any(items, question).and(|| !Item::any(exceptions, question));

@@ -10,7 +10,7 @@ use crate::truth::Truth;
 
 /// The group that includes every user.
 pub(crate) const PUBLIC: &str = "public";
-/// Among users, it stands for every user.
+/// The token that stands for every user in a list of users.
 pub(crate) const CURRENT_USER: &str = "{USER}";
 const OWNER: &str = "{OWNER}";
 
@@ -47,7 +47,7 @@ impl Principals {
         Self { users, groups, roles, has_everyone: false, has_owner: false }
     }
 
-    /// Those of an item, where `public`, `{USER}` and `{OWNER}` count.
+    /// The principals of a policy's item, in which `public`, `{USER}` and `{OWNER}` have their special meanings.
     pub(crate) fn of_item(users: &Names, groups: &Names, roles: &Names) -> Self {
         let [users, groups, roles] = [users, groups, roles]
             .map(|names| NameSet::new(names.iter().flatten().map(String::as_str)));
@@ -92,7 +92,7 @@ impl Roles {
     /// Reads a download, a cache file or an export of roles.
     ///
     /// # Errors
-    /// It is malformed, or no list of roles.
+    /// The JSON is malformed, or is not a list of roles.
     pub fn parse(json: &[u8]) -> Result<Self, ParseError> {
         let document::ServiceRoles { role_version, ranger_roles } = document::parse(json)?;
         if role_version.is_none() && ranger_roles.is_none() {
@@ -113,7 +113,8 @@ impl Roles {
         self.members.contains_key(role)
     }
 
-    /// Ranger Admin deletes no role that a policy names, so an unknown role has just not been downloaded.
+    /// Whether the user of a request has a role. Ranger Admin deletes no role that a policy names, so a missing role has merely not been
+    /// downloaded, and the result is unknown.
     fn include(&self, role: &str, request: &Request<'_>) -> Truth {
         self.members.get(role).map_or(Truth::Unknown, |members| members.include(request, self))
     }

@@ -122,7 +122,7 @@ pub struct Request<'a> {
     pub groups: Option<&'a [Arc<str>]>,
     /// What the user wants to do.
     pub access: Access,
-    /// What it is done to.
+    /// The resource that is accessed.
     pub resource: Resource<'a>,
     /// Whom `{OWNER}` stands for.
     pub owner: Option<&'a str>,

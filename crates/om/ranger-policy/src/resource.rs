@@ -12,7 +12,7 @@ use crate::truth::Truth;
 
 /// The resource of a request, ready to be compared.
 pub(crate) struct Path<'a> {
-    /// From the top, and folded where case is ignored.
+    /// The names from the top level down, folded where case is ignored.
     pub names: SmallVec<[Cow<'a, str>; 3]>,
     /// The last name stands for all names that begin with it.
     pub is_prefix: bool,
@@ -49,7 +49,8 @@ pub(crate) struct Level {
 impl Level {
     fn new(level: &Values, matching: &Matching, notes: &mut Notes) -> Self {
         let values = || level.values.iter().flatten().filter(|value| !value.is_empty());
-        let is_any = matching.has_wildcards && values().any(|it| it.bytes().all(|b| b == b'*'));
+        let is_any =
+            matching.has_wildcards && values().any(|value| value.bytes().all(|byte| byte == b'*'));
         Self {
             patterns: values()
                 .filter(|_| !is_any)
@@ -75,23 +76,23 @@ impl Level {
         if self.is_excluding { !is_named } else { is_named }
     }
 
-    fn is_near(&self, name: &str) -> bool {
-        let is_near = |pattern: &Pattern| match pattern.is_literal && !self.is_recursive {
+    fn passes_prefilter(&self, name: &str) -> bool {
+        let passes = |pattern: &Pattern| match pattern.is_literal && !self.is_recursive {
             true => name == &*pattern.prefix,
             false => name.starts_with(&*pattern.prefix),
         };
-        self.is_excluding || self.is_any() || self.patterns.iter().any(is_near)
+        self.is_excluding || self.is_any() || self.patterns.iter().any(passes)
     }
 }
 
 /// Where named resources are, as seen from that of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Relation {
-    /// They are above it, as a bucket is above its keys.
+    /// The named resources are above the requested one, as a bucket is above its keys.
     Ancestor,
-    /// They include it. All keys of a bucket include the bucket, and all buckets of a volume the volume.
+    /// The named resources include the requested one. All keys of a bucket include the bucket, and all buckets of a volume the volume.
     Same,
-    /// They are some of what is below it.
+    /// The named resources are a part of what is below the requested one.
     Descendant,
 }
 
@@ -132,7 +133,7 @@ impl Resources {
         }
     }
 
-    /// Whether the levels that both have agree.
+    /// Whether the path matches on all levels that both it and these resources have.
     pub fn agree_with(&self, path: &Path<'_>) -> Truth {
         let agrees = |(depth, level): (usize, &Level)| match path.names.get(depth) {
             Some(name) => {
@@ -148,7 +149,7 @@ impl Resources {
     }
 
     /// Whether the path passes Ranger's prefilter, which compares only the text before the first special character of each value.
-    pub fn are_near(&self, path: &Path<'_>) -> bool {
-        self.levels.iter().zip(&path.names).all(|(level, name)| level.is_near(name))
+    pub fn pass_prefilter(&self, path: &Path<'_>) -> bool {
+        self.levels.iter().zip(&path.names).all(|(level, name)| level.passes_prefilter(name))
     }
 }

@@ -75,7 +75,7 @@ impl Tags {
     /// Reads a download or a cache file of tags. The service definition of `policies` says how names are compared.
     ///
     /// # Errors
-    /// It is malformed, or no complete list of tags.
+    /// The JSON is malformed, or is not a complete list of tags.
     pub fn parse(json: &[u8], policies: &Policies) -> Result<Self, ParseError> {
         let document: document::ServiceTags = document::parse(json)?;
         if document.service_name.is_empty() {

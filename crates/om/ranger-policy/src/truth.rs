@@ -2,7 +2,7 @@
 
 use std::ops::Not;
 
-/// An allow takes effect only if it is `Yes`, and a deny unless it is `No`.
+/// A fact that may be unknown. An allow takes effect only if its conditions are `Yes`, and a deny unless they are `No`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Truth {
     No,

@@ -16,19 +16,19 @@ pub(crate) struct Zone {
     /// Empty for the default zone, which has what no other zone has.
     pub name: Box<str>,
     pub policies: PolicyList,
-    /// Otherwise the tag policies of the default zone count in it.
+    /// Whether the zone has tag policies of its own. If not, those of the default zone apply in it.
     pub has_tag_policies: bool,
-    /// It is a named zone without even a disabled policy.
-    pub is_bare: bool,
+    /// Whether this is a named zone without any policy, even a disabled one.
+    pub is_empty: bool,
 }
 
 #[derive(Default, Debug)]
 pub(crate) struct Zones {
     default: Zone,
     named: Vec<Zone>,
-    /// Each with the position of its zone in `named`.
+    /// The resources of all zones, each with the position of its zone in `named`.
     resources: Vec<(Resources, usize)>,
-    /// By volume only, so that it also finds the resources below a path.
+    /// An index of `resources` by volume only, so that it also finds the resources below a path.
     index: Index,
 }
 
@@ -60,7 +60,7 @@ impl Zones {
                 name: name.into(),
                 policies: PolicyList::new(&*zone.policies, definition, unsupported),
                 has_tag_policies: *zone.contains_associated_tag_service,
-                is_bare: zone.policies.is_empty(),
+                is_empty: zone.policies.is_empty(),
             });
         }
         zones

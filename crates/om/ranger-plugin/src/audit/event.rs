@@ -1,4 +1,4 @@
-//! One audited decision, and Ranger's two forms of it.
+//! One audited decision, and its two forms: a line of an audit file, and a Solr document.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,8 @@ pub(super) struct Source {
     service: String,
     cluster: String,
     pub host: String,
-    /// With its sequence number, the id of a record. Solr stores a record that is sent twice only once.
+    /// Identifies this run of the process. Together with a sequence number it is the id of a record, so Solr stores a record that is sent twice
+    /// only once.
     run: uuid::Uuid,
 }
 
@@ -23,7 +24,7 @@ impl Source {
     }
 }
 
-/// What the request's thread copies. All formatting is left to the destinations.
+/// The facts of a decision, as the request's thread copies them. All formatting is left to the destinations.
 #[derive(Debug)]
 pub(super) struct Event {
     sequence: u64,
@@ -32,7 +33,7 @@ pub(super) struct Event {
     user: Box<str>,
     address: Option<IpAddr>,
     access: Access,
-    /// With a leading slash.
+    /// The path of the resource, with a leading slash.
     path: String,
     kind: &'static str,
     is_allowed: bool,

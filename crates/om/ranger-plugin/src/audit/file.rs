@@ -12,13 +12,13 @@ use chrono::{DateTime, Local, Utc};
 use super::event::{Event, Source};
 use super::settings::FileSettings;
 
-/// The letters of Java's date patterns, with their equivalents.
+/// The fields of Java's date patterns, with their `strftime` equivalents.
 const TIME_FIELDS: [(&str, &str); 6] =
     [("yyyy", "%Y"), ("MM", "%m"), ("dd", "%d"), ("HH", "%H"), ("mm", "%M"), ("ss", "%S")];
 
 pub(super) struct AuditFile {
     settings: FileSettings,
-    /// With its path, and the time of its first record.
+    /// The current file, with its path and the time of its first record.
     open: Option<(File, PathBuf, DateTime<Utc>)>,
 }
 
@@ -27,7 +27,7 @@ impl AuditFile {
         Self { settings, open: None }
     }
 
-    /// After a failure the next batch begins a new file, so that no record follows a torn line.
+    /// Appends a batch of records. After a failure the next batch begins a new file, so that no record follows a torn line.
     pub fn append(&mut self, events: &[Arc<Event>], source: &Source) -> anyhow::Result<()> {
         let Some(now) = events.first().map(|event| event.time()) else { return Ok(()) };
         let mut lines = Vec::new();
@@ -38,7 +38,7 @@ impl AuditFile {
         let is_current = |(file, path, begun): &(File, PathBuf, DateTime<Utc>)| {
             let inode =
                 |metadata: std::io::Result<std::fs::Metadata>| metadata.ok().map(|it| it.ino());
-            // Another program may have rotated it.
+            // The inodes are compared because another program may have rotated the file.
             (now - *begun).to_std().unwrap_or_default() < self.settings.rollover
                 && inode(file.metadata()) == inode(path.metadata())
         };
@@ -61,7 +61,7 @@ impl AuditFile {
     }
 }
 
-/// As in Ranger, an existing `NAME.log` becomes `NAME.1.log`, or gets the next free number.
+/// Creates an audit file. As in Ranger, an existing `NAME.log` is first renamed to `NAME.1.log`, or to the next free number.
 fn create(path: &Path) -> std::io::Result<File> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     if path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0) {

@@ -85,7 +85,8 @@ impl Sender {
     }
 }
 
-/// The inner error is a rejection of the batch itself, such as one that a crash has truncated. It must not hold up the others.
+/// Classifies Solr's response. After an outer error the batch is retried. The inner error is a rejection of the batch itself, such as one that a
+/// crash has truncated; that batch is dropped so that it does not block the others.
 fn outcome_of(response: &Response) -> anyhow::Result<anyhow::Result<()>> {
     match response.status {
         StatusCode::OK => Ok(Ok(())),

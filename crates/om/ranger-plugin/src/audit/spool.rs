@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 const DISK_BYTES_MAX: u64 = 1 << 30;
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
-/// Ranger's own plugin keeps other files in the spool directory.
+/// The batches have a subdirectory of their own, because Ranger's plugin keeps other files in the spool directory.
 const SUBDIRECTORY: &str = "ozonide";
 
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Batch {
     number: u64,
     pub records: usize,
     bytes: u64,
-    /// `None` if it is in a file.
+    /// The content of the batch; `None` if it is in a file.
     json: Option<Bytes>,
 }
 
@@ -61,7 +61,7 @@ impl Batches {
     }
 }
 
-/// One task adds batches, and another takes them. All methods but [`Self::oldest`] block.
+/// A queue of batches, which one task fills and another empties. All methods but [`Self::oldest`] block.
 pub(super) struct Spool {
     directory: Option<PathBuf>,
     batches: Mutex<Batches>,
@@ -69,7 +69,7 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    /// Continues with the batches of an earlier run.
+    /// Opens the spool, with the batches that an earlier run has left.
     pub fn open(directory: Option<&Path>) -> Self {
         let directory = directory.map(|it| it.join(SUBDIRECTORY));
         let entries = directory.iter().filter_map(|it| it.read_dir().ok()).flatten().flatten();
@@ -80,7 +80,7 @@ impl Spool {
         Self { directory, batches: batches.into(), arrived: Notify::new() }
     }
 
-    /// A batch that the directory does not take stays in memory.
+    /// Adds a batch. If it cannot be written to the directory, it stays in memory.
     pub fn push(&self, json: Vec<u8>, records: usize) -> anyhow::Result<()> {
         let Batches { next_number, disk_bytes, memory_bytes, .. } = *self.batches.lock();
         let mut batch =
@@ -113,7 +113,7 @@ impl Spool {
         batch.json.clone().map_or_else(|| read().map(Bytes::from), Ok)
     }
 
-    /// A file that stays is sent again after a restart, which does no harm.
+    /// Removes the oldest batch. If its file cannot be deleted, it is sent again after a restart, which is harmless.
     pub fn remove_oldest(&self) {
         let mut batches = self.batches.lock();
         let Some(batch) = batches.oldest_first.pop_front() else { return };
