@@ -15,7 +15,7 @@ const GIB = 2 ** 30;
 const MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size";
 
 /**
- * What a new rule can do, with the XML before and after its number of days.
+ * The kinds of new lifecycle rules: each has a label, and the XML before and after its number of days.
  * @type {Record<string, [string, string, string]>}
  */
 const RULES = {

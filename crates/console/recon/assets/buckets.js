@@ -17,7 +17,7 @@ const NAMES_SHOWN = 10;
 /** @typedef {Record<"bytes" | "objects" | "quota-bytes" | "quota-used-bytes" | "quota-names" | "quota-used-names", number | undefined>} Usage */
 
 /**
- * The gateway reports it to users who may list the whole bucket.
+ * The size and the quota of a bucket. The gateway reports them only to users who may list the whole bucket.
  * @type {(bucket: string) => Promise<Usage & {volume: string | null}>}
  */
 export async function usageOf(bucket) {
@@ -42,7 +42,7 @@ export async function createBucket(bucket) {
   if (bucket.includes("/")) throw new Error("its name must not contain a slash");
   if (!me.needsLogin) return request("PUT", bucket);
   return request("PUT", bucket, { "x-amz-object-ownership": "BucketOwnerEnforced" }).catch((error) => {
-    // That choice needs a permission of its own.
+    // Setting Object Ownership needs a permission of its own, so a denied request is repeated without it.
     if (error.code !== "AccessDenied") throw error;
     return request("PUT", bucket);
   });
@@ -102,7 +102,7 @@ async function listing(all, query) {
 }
 
 /**
- * S3 gives an administrator no access to other users' buckets, but Volumes does.
+ * Lists the other users' buckets. S3 gives an administrator no access to them, but the page Volumes does.
  * @type {(usable: string[]) => Promise<Content>}
  */
 async function others(usable) {

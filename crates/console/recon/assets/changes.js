@@ -1,4 +1,4 @@
-// What the forms of the pages do, and the message that reports it.
+// The actions behind the forms of the pages, and the message that reports their result.
 
 import { addRule, enforceOwnership, removeRule, setObjectLock, setQuota, setVersioning } from "./bucket.js";
 import { createBucket, deleteBuckets, showTemporaryKeys } from "./buckets.js";
@@ -73,8 +73,8 @@ function deletion(kind) {
 }
 
 /**
- * `run` may return a message, or an element that stays until it is closed. `reloads`: the page shows something else afterwards.
- * `isPiecemeal`: it does so after a failure too.
+ * The actions by name. `run` may return a message, or an element that stays until it is closed. With `reloads`, the page is reloaded after
+ * a success. With `isPiecemeal`, the action can succeed in part, so the page is also reloaded after a failure.
  * @type {Record<string, {failure: string, reloads: boolean, isPiecemeal?: boolean, run: (values: Record<string, string>) => Promise<unknown>}>}
  */
 const ACTIONS = {
@@ -111,7 +111,7 @@ const ACTIONS = {
     reloads: false,
     async run(values) {
       const { bucket = "", prefix = "" } = values;
-      // The page of an object has nothing to show under the old name.
+      // The page of a renamed object would be empty, so its folder is opened.
       if ((await rename(selectionOf(values))) && !document.querySelector("[data-place]")) location.hash = dataLink({ bucket, prefix });
     },
   },

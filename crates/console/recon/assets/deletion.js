@@ -1,4 +1,4 @@
-// Deletes selected objects or versions. It lists them first and deletes by name, so what is written after the question stays.
+// Deletes selected objects or versions. They are listed first and deleted by name, so anything written after the confirmation stays.
 
 import { confirmed } from "./dialog.js";
 import { bytes, counted, messageOf, number } from "./format.js";
@@ -13,7 +13,7 @@ const NAMES_SHOWN = 5;
 const CHANGED = "it was changed after the question";
 
 /**
- * An object without a version id of its own can be replaced under the same name, which its ETag reveals. A folder has no content.
+ * Whether an object can be replaced under the same name, because it has no version id. Its ETag reveals that. A folder has no content to replace.
  * @param {Version} version
  */
 function isReplaceable({ key, bytes, versionId, isLatest, isMarker }) {
@@ -38,7 +38,8 @@ async function deleteBatch(bucket, batch, isConditional) {
 }
 
 /**
- * A condition requires the permission to read. For a user without it, a listing compares the ETags instead.
+ * Deletes the objects that are unchanged. A conditional delete requires the permission to read, so for a user without it a listing compares
+ * the ETags instead.
  * @type {(bucket: string, batch: Version[]) => Promise<Refusal[]>}
  */
 async function deleteUnchanged(bucket, batch) {
@@ -68,8 +69,8 @@ export async function deleteEmptied(selection, keys) {
 }
 
 /**
- * S3 takes no condition together with a version id. A bucket that never had versioning needs no id. In another, a second listing finds the
- * versions `null` that were replaced during the question.
+ * Separates the versions `null` that were replaced during the confirmation. S3 accepts no condition together with a version id. In a bucket
+ * that never had versioning the id is dropped, and in any other a second listing finds the replaced versions.
  * @type {(selection: Selected, found: Version[]) => Promise<{unchanged: Version[], changed: Version[]}>}
  */
 async function withoutReplaced(selection, found) {
@@ -85,7 +86,7 @@ async function withoutReplaced(selection, found) {
 }
 
 /**
- * An old version becomes the latest one when those above it are deleted.
+ * Separates the versions that are still noncurrent. An old version becomes the latest one when the newer ones are deleted.
  * @type {typeof withoutReplaced}
  */
 async function stillNoncurrent(selection, found) {
@@ -102,7 +103,7 @@ function described({ bucket, folder, keys, prefixes }) {
   return [...names.slice(0, NAMES_SHOWN).map((name) => `${bucket}/${folder}${name}`), ...more].join("\n");
 }
 
-/** What each kind of deletion takes, and what the user must know about it. */
+/** For each kind of deletion: the noun for what it deletes, and the warning in its confirmation. */
 const KINDS = {
   current: { noun: "object", warning: "Without versioning, this cannot be undone." },
   noncurrent: { noun: "old version", warning: "The latest versions stay. This cannot be undone." },
@@ -110,7 +111,7 @@ const KINDS = {
 };
 
 /**
- * Asks, deletes, and returns what to report; nothing if the user has declined.
+ * Asks for confirmation, deletes, and returns the message to report; nothing if the user has declined.
  * @type {(selection: Selected, kind: keyof KINDS, progress: (text: string) => void) => Promise<string | undefined>}
  */
 export async function deleteSelected(selection, kind, progress) {
@@ -121,14 +122,14 @@ export async function deleteSelected(selection, kind, progress) {
   const size = bytes(found.reduce((sum, it) => sum + it.bytes, 0));
   if (!confirmed(`Delete ${counted(found.length, noun)} (${size})?\n\n${described(selection)}\n\n${warning}`)) return undefined;
 
-  // A directory must be empty when its turn comes.
+  // The reverse order deletes a directory after its content, because it must be empty by then.
   found.sort((a, b) => (a.key < b.key ? 1 : -1));
   const { unchanged, changed } = await (kind === "noncurrent" ? stillNoncurrent : withoutReplaced)(selection, found);
   const refusals = changed.map((version) => ({ version, code: "PreconditionFailed", message: CHANGED }));
   let deleted = 0;
   const outcome = () => `${number(deleted)} of ${counted(found.length, noun)}`;
   for (const isLatest of [false, true]) {
-    // An old version that stays must not become the latest one.
+    // If an old version could not be deleted, the latest one stays too, so that the old one does not become the latest.
     const kept = new Set(refusals.map((it) => it.version.key));
     const versions = unchanged.filter((it) => it.isLatest === isLatest && !kept.has(it.key));
     for (let start = 0; start < versions.length; start += BATCH_KEYS) {
@@ -144,7 +145,7 @@ export async function deleteSelected(selection, kind, progress) {
   }
   const [first] = refusals;
   if (first) throw new Error(`deleted ${outcome()}. ${first.version.key} stays: ${first.message}`);
-  // A folder among them is gone already, so only its parents remain.
+  // Selected folders are deleted already, so only their parents remain to be checked.
   const keys = found.map((it) => it.key.replace(/\/$/, ""));
   if (kind !== "noncurrent") await deleteEmptied(selection, keys);
   return `Deleted ${counted(deleted, noun)}.`;

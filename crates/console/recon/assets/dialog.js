@@ -1,4 +1,4 @@
-// Questions to the visitor.
+// Dialogs that ask the visitor for a confirmation or a text.
 
 import { html, spelledOut } from "./dom.js";
 

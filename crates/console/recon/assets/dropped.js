@@ -26,7 +26,7 @@ async function walk(entry, parent, found) {
     return;
   }
   const [reader, before] = [/** @type {FileSystemDirectoryEntry} */ (entry).createReader(), found.length];
-  // A reader returns a directory in batches, and then an empty one.
+  // A reader returns the entries of a directory in batches, and ends with an empty batch.
   for (;;) {
     /** @type {FileSystemEntry[]} */
     const batch = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
@@ -38,7 +38,7 @@ async function walk(entry, parent, found) {
 
 /** @param {DataTransfer} transfer */
 async function droppedFiles(transfer) {
-  // The items are gone after the first await.
+  // The items are read at once, because the browser discards them after the first await.
   const items = [...transfer.items].map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
   /** @type {Picked[]} */
   const found = [];
@@ -65,7 +65,7 @@ export function onFiles(receive) {
     document.addEventListener(type, (event) => {
       const [here, transfer] = [place(), event.dataTransfer];
       if (!transfer?.types.includes("Files")) return;
-      // The browser would leave the page to show the file.
+      // By default, the browser would leave the page to show the file.
       event.preventDefault();
       transfer.dropEffect = here ? "copy" : "none";
       document.body.classList.toggle("dropping", here !== null && type === "dragover");

@@ -22,7 +22,7 @@ const ORDERS = {
 };
 
 /**
- * The parameter `sort` is the title of a column, after a minus sign if it descends. The largest and the newest come first.
+ * The header of a sortable column. The parameter `sort` is its title, after a minus sign for descending order. Sizes and times start descending.
  * @type {(title: string, sort: string) => Pick<Column<Entry>, "title" | "header" | "direction">}
  */
 function sortable(title, sort) {
@@ -32,7 +32,8 @@ function sortable(title, sort) {
 }
 
 /**
- * A user who was granted a folder cannot list the way to it, and may not know its name.
+ * Explains a failed listing. After a denial it offers the folders that the user may list, because a user who was granted a folder cannot
+ * list the path to it, and may not know its name.
  * @type {(bucket: string, prefix: string, error: unknown) => Promise<Content>}
  */
 async function unlisted(bucket, prefix, error) {
@@ -53,7 +54,7 @@ async function unlisted(bucket, prefix, error) {
 }
 
 /**
- * What a form is about: the `key` or the `folder` that it names below `prefix`, or else the checked rows.
+ * The selection that a form applies to: the `key` or the `folder` that it names below `prefix`, or else the checked rows.
  * @type {(values: Record<string, string>) => Selected}
  */
 export function selectionOf({ bucket = "", prefix = "", filter = "", key, folder }) {

@@ -4,9 +4,9 @@ import { number } from "./format.js";
 import { children, decoded, field, retried, xml } from "./s3.js";
 
 export const ENTRIES_PER_PAGE = 100;
-/** A page holds no more names in memory. */
+/** The most objects that the page lists, which bounds its memory. */
 const LISTED_MAX = 200_000;
-/** S3 lists only by name, so any other order needs the whole folder, for each page. */
+/** The largest folder that can be sorted. S3 lists only by name, so any other order needs the whole folder for each page. */
 const SORTED_MAX = 20_000;
 
 /** @typedef {{key: string, bytes: number, modified: string, etag: string, versionId: string, isLatest: boolean, isMarker: boolean}} Version */
@@ -26,7 +26,7 @@ function versionsIn(root) {
 }
 
 /**
- * `next` has the parameters of the following page, if there is one.
+ * Fetches one page of a listing. `next` has the parameters of the following page, if there is one.
  * @type {(bucket: string, withVersions: boolean, query: Record<string, string>) => Promise<{folders: string[], versions: Version[], next?: Record<string, string>}>}
  */
 export async function listPage(bucket, withVersions, query) {
@@ -103,7 +103,7 @@ export async function listSelected({ bucket, folder, keys, prefixes }, withVersi
       const { versions, next } = await (retries ? retried(list) : list());
       found.push(...versions.filter(({ key }) => (isKey ? key === prefix : key !== folder)));
       if (found.length > LISTED_MAX) throw new Error(`there are more than ${number(LISTED_MAX)} objects; select less, or use an S3 client`);
-      // A key comes before all others that begin like it.
+      // A key sorts before all others with it as their prefix, so its listing can end once it is past the key.
       position = isKey && (!withVersions || next?.["key-marker"] !== prefix) ? undefined : next;
     }
   }

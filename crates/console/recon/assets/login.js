@@ -6,12 +6,12 @@ import { get, put, Rejection, send } from "./server.js";
 import { hasActiveTransfers } from "./transfers.js";
 import { form, prose } from "./widgets.js";
 
-/** Kept by the tab while the visitor is at the provider. */
+/** The storage key of a single sign-on attempt, which the tab keeps while the visitor is at the provider. */
 const ATTEMPT = "ozonide.attempt";
-/** Without it, Kerberos would log the visitor in again at once. */
+/** The storage key that marks a logout. Without it, Kerberos would log the visitor in again at once. */
 const LOGGED_OUT = "ozonide.logged-out";
 
-/** The page without its query, as the provider knows it. */
+/** The URL of the page without its query, as it is registered at the provider. */
 const ownAddress = () => new URL(".", location.href).href;
 
 /** @type {(id: string, text: string, attributes: Record<string, string>) => Content} */
@@ -124,7 +124,7 @@ export async function returnFromProvider() {
   await begin(await put("sso/session", { attempt, redirect: ownAddress(), hasBasicScopes, state: query.state, code: query.code }));
 }
 
-/** A login by single sign-on ends at the provider too, or else the next visitor of this browser would get it back. */
+/** Logs out. A login by single sign-on is also ended at the provider, or else the next visitor of this browser would get it back. */
 export async function logOut() {
   const sent = token();
   sessionStorage.setItem(LOGGED_OUT, "1");

@@ -1,7 +1,7 @@
 // The visitor: the token of their login, who they are, and which pages they can use.
 
 const SESSION = "ozonide.session";
-/** What a visitor without a login sends. It opens the data of a cluster that verifies no access keys. */
+/** The token of a visitor without a login. It opens the data of a cluster that verifies no access keys. */
 const GUEST = "guest";
 
 /** @type {Me} */
@@ -32,7 +32,7 @@ export function keepToken(token) {
 }
 
 /**
- * Another tab may have logged in since the request with this token was sent.
+ * Forgets a token that has ended, unless another tab has logged in since the request with it was sent.
  * @param {string} ended
  */
 export function dropToken(ended) {

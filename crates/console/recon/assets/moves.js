@@ -38,12 +38,12 @@ async function copyObject(from, to, watch) {
 }
 
 /**
- * Copies a folder with its metadata, unless the target exists. One that no listing has is an object only if it has metadata.
+ * Copies a folder with its metadata, unless the target exists. A folder that is in no listing exists as an object only if it has metadata.
  * @type {(from: string, to: string, isListed: boolean, watch: Watch) => Promise<void>}
  */
 async function copyFolder(from, to, isListed, watch) {
   const head = await retried(() => request("HEAD", from), watch).catch((error) => {
-    // S3 may also deny the read of what does not exist.
+    // For a folder that does not exist, S3 may return 403 instead of 404.
     if (error.status !== 404 && (isListed || error.status !== 403)) throw error;
   });
   if (!head && !isListed) return;
@@ -60,7 +60,7 @@ async function copyFolder(from, to, isListed, watch) {
 }
 
 /**
- * What a transfer runs. After a failure it continues with the step that has failed.
+ * Returns the function that a transfer runs. After a failure, it continues with the step that has failed.
  * @type {(kind: Kind, from: string, to: string) => (watch: Watch) => Promise<void>}
  */
 function mover(kind, from, to) {
@@ -95,7 +95,8 @@ async function semanticsOf({ bucket, folder, keys, prefixes }) {
 }
 
 /**
- * Queues the selection for `bucket`, where `folder` and then `renamed(name)` is the key of each object. Returns whether it has.
+ * Queues the transfers of a selection to `bucket`. The new key of each object is `folder` and `renamed(name)`. Returns false if the user
+ * has declined.
  * @type {(kind: Kind, selection: Selected, bucket: string, folder: string, renamed: (name: string) => string) => Promise<boolean>}
  */
 async function transfer(kind, selection, bucket, folder, renamed) {
@@ -125,13 +126,13 @@ async function transfer(kind, selection, bucket, folder, renamed) {
     to: `${bucket}/${folder}${renamed(key.slice(selection.folder.length))}`,
   });
   const listed = new Map(wanted.filter(isFolder).map((it) => [it.key, it]));
-  // No listing has a directory with children.
+  // A directory with children does not appear in a listing of objects.
   const mayBeUnlisted = (/** @type {string} */ key) =>
     semantics !== "objects" && selection.prefixes.some((it) => key.startsWith(selection.folder + it));
   const withSlash = new Set(found.map((it) => it.key).filter((key) => key.endsWith("/")));
   /** @type {Map<string, Promise<void>>} */
   const begun = new Map();
-  // Folders come before what is in them, which would create a directory without their metadata.
+  // Folders are copied before their content, because copying the content first would create the directory without its metadata.
   const copyFoldersOf = async (/** @type {string} */ key, /** @type {Watch} */ watch) => {
     for (const { index } of key.matchAll(/\//g)) {
       const parent = key.slice(0, index + 1);

@@ -52,7 +52,7 @@ async function tagsOf(path) {
 }
 
 /**
- * Without a value, it removes the tag.
+ * Sets a tag of an object, or removes it if there is no value.
  * @type {(path: string, name: string, value?: string) => Promise<unknown>}
  */
 export async function setTag(path, name, value) {

@@ -28,7 +28,7 @@ const EXAMPLE = { Version: VERSION, Statement: [{ Effect: "Allow", Action: ["s3:
 /** @typedef {Record<string, any>} Statement */
 
 /**
- * A policy reads these characters as wildcards and variables.
+ * Rejects text with characters that a policy would read as wildcards or variables.
  * @type {(what: string, text: string) => string}
  */
 function literal(what, text) {
@@ -43,13 +43,13 @@ function statements(level, bucket, folder) {
   return [
     { Effect: "Allow", Action: ["s3:ListBucket", "s3:ListBucketVersions"], Resource: arn, ...condition },
     { Effect: "Allow", Action: LEVELS.get(level), Resource: `${arn}/${prefix}*` },
-    // MinIO's SDKs ask for it before any other request.
+    // MinIO's SDKs ask for the bucket's location before any other request.
     { Effect: "Allow", Action: "s3:GetBucketLocation", Resource: arn },
   ];
 }
 
 /**
- * The name and the text of a user or group policy. Without a bucket, it is for all.
+ * The name and the text of a ready-made user or group policy. Without a bucket, it applies to all buckets.
  * @type {(values: Record<string, string>) => {name: string, document: string}}
  */
 export function readyMade({ level = "", bucket = "", folder = "" }) {
@@ -138,7 +138,8 @@ export function policyCards(change, whose, holder, named) {
 }
 
 /**
- * Text that is copied from a web page often has spaces and quotation marks that JSON lacks, and they are hard to see.
+ * Rejects non-ASCII characters outside of strings. Text that is copied from a web page often has spaces and quotation marks that JSON does
+ * not allow, and they are hard to see.
  * @type {(document: string) => string}
  */
 export function checked(document) {
@@ -170,7 +171,7 @@ async function changePolicy(bucket, change) {
 }
 
 /**
- * The users that a statement allows something; `*` is everybody.
+ * The users that a statement allows anything; `*` is everybody.
  * @type {(statement: Statement) => string[]}
  */
 export function grantees({ Effect, Principal, NotPrincipal }) {

@@ -7,7 +7,7 @@ import { empty } from "./widgets.js";
 
 const TEXT_BYTES = 64 * 1024;
 const IMAGE_BYTES_MAX = 16 * 2 ** 20;
-/** Many clients store objects without a type. */
+/** The media types that say nothing, as many clients store them. The file extension then decides the kind. */
 const UNTYPED = /^$|\/octet-stream$/;
 /**
  * Each kind with its media types and its file extensions. SVG can hold scripts, so it is text.

@@ -2,7 +2,7 @@
 
 import { token } from "./me.js";
 
-/** The console's server gives up earlier, and says why. These are for a connection that has gone silent. */
+/** The timeouts for a connection that has gone silent. Normally the console's server times out earlier, and reports the cause. */
 const READ_SILENCE_MS = 20_000;
 const WRITE_SILENCE_MS = 90_000;
 const ATTEMPTS_MAX = 12;
@@ -17,7 +17,7 @@ const STATUSES = new Map([
 
 /** @typedef {{headers?: Record<string, string>, body?: Blob | string, isData?: boolean, isPart?: boolean} & Partial<Watch>} Options */
 
-/** `navigator.onLine` is false on a machine without a network, although it reaches its own console. */
+/** Follows the browser's events, and not `navigator.onLine`: that is false on a machine without a network, although it reaches its own console. */
 let isOnline = true;
 for (const type of ["online", "offline"]) {
   addEventListener(type, () => {
@@ -40,7 +40,7 @@ export class S3Error extends Error {
 }
 
 /**
- * The console's own errors are plain text. Anything else comes from a proxy, and is not meant to be read.
+ * The message for an HTTP error. The console's own errors are plain text; any other body comes from a proxy, and is not shown.
  * @type {(status: number, type: string | null, text: string) => string}
  */
 export function reasonOf(status, type, text) {
@@ -48,7 +48,7 @@ export function reasonOf(status, type, text) {
 }
 
 /**
- * S3 reports a setting that is not set as an error.
+ * Ignores the errors with which S3 reports that a setting is not set, and throws any other.
  * @param {unknown} error
  */
 export function unlessUnset(error) {
@@ -63,7 +63,7 @@ export function unlessUnset(error) {
 }
 
 /**
- * Text for an XML document. A parser would change line breaks, and may trim spaces.
+ * Escapes text for an XML document. White space is escaped too, because a parser would change line breaks, and may trim spaces.
  * @param {string} text
  */
 export function escaped(text) {
@@ -92,8 +92,8 @@ export function decoded(parent, name) {
 }
 
 /**
- * Sends the request, and waits for its whole response. Once the body is sent the request may take effect, so `signal` then ends
- * only that of a part.
+ * Sends the request, and waits for its whole response. Once the body is sent the request may take effect, so from then on `signal` aborts
+ * it only if it uploads a part.
  * @type {(request: XMLHttpRequest, silenceMs: number, options: Options) => Promise<unknown>}
  */
 function exchange(request, silenceMs, { body, progress, signal, isPart }) {
@@ -129,7 +129,8 @@ function exchange(request, silenceMs, { body, progress, signal, isPart }) {
 }
 
 /**
- * Unlike `fetch`, XMLHttpRequest reports the progress of an upload, and parses XML under a policy that forbids DOMParser.
+ * Sends a request with XMLHttpRequest. Unlike `fetch`, that reports the progress of an upload, and parses XML under a content security
+ * policy that forbids DOMParser.
  * @type {(method: string, call: string, query: Record<string, string>, options?: Options) => Promise<XMLHttpRequest>}
  */
 export async function send(method, call, query, options = {}) {
@@ -245,7 +246,7 @@ export function save(ticket) {
 export async function download(path, versionId) {
   /** @type {Record<string, string>} */
   const version = versionId ? { versionId } : {};
-  // The browser would not tell the page that a download was denied.
+  // A HEAD comes first, because the browser would not tell the page that a download was denied.
   await request("HEAD", path, version);
   save(await ticket(path, version));
 }

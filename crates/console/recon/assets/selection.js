@@ -15,7 +15,7 @@ export function selectionColumn(nameOf) {
   return {
     title: "Select",
     header: html("input", { type: "checkbox", "data-select": "page", "aria-label": "Select all" }),
-    // JSON keeps line breaks in names as they are.
+    // The name is stored as JSON, which preserves its line breaks.
     cell: (row) =>
       html("input", { type: "checkbox", "data-select": "row", value: JSON.stringify(nameOf(row)), "aria-label": `Select ${nameOf(row)}` }),
   };

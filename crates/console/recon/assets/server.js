@@ -23,7 +23,7 @@ export async function send(method, path, headers = {}, body = undefined) {
     method,
     headers: { ...headers, "X-Console-Session": token() },
     body,
-    // A restore takes as long as it has keys.
+    // A change has no timeout, because the time of a snapshot restore grows with its number of keys.
     signal: body ? null : AbortSignal.timeout(TIMEOUT_MS),
   });
   if (!response.ok) throw new Rejection(response, await response.text());

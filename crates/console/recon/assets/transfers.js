@@ -7,7 +7,7 @@ import { listSelected } from "./listing.js";
 import * as s3 from "./s3.js";
 import { Leftover, uploader } from "./upload.js";
 
-/** Browsers open six connections to a host, and the pages need some. */
+/** The number of concurrent uploads. Browsers open six connections to a host, and the pages need some of them. */
 const UPLOADS_AT_ONCE = 3;
 export const TRANSFERS_MAX = 100_000;
 const ROWS_SHOWN = 50;
@@ -155,7 +155,7 @@ function cancel(transfer) {
 }
 
 /**
- * The paths that exist already. A user who may write but not list cannot know them.
+ * Returns the paths that exist already. For a user who may write but not list, the result is empty.
  * @type {(bucket: string, folder: string, paths: string[]) => Promise<Set<string>>}
  */
 export async function existing(bucket, folder, paths) {
@@ -195,7 +195,7 @@ export async function uploadFiles(bucket, folder, files) {
 }
 
 /**
- * The browser saves the archive itself, so only the console's server knows how far it is.
+ * Starts the download of an archive and polls its progress. The browser saves the archive itself, so only the console's server knows the progress.
  * @type {(ticket: string, watch: Watch) => Promise<void>}
  */
 async function followArchive(ticket, watch) {
@@ -229,7 +229,7 @@ export function hasActiveTransfers() {
   return transfers.some(isActive);
 }
 
-/** Cancels everything while the session can still remove the parts, and forgets the names. */
+/** Cancels all transfers while the login can still remove their parts, and clears the list. */
 export async function endTransfers() {
   transfers.forEach(cancel);
   await Promise.race([Promise.all(transfers.map((it) => it.ended)), s3.pause(5000)]);

@@ -30,7 +30,7 @@ async function hasContent(path, file, watch) {
 }
 
 /**
- * Without `replaces`, an object of that name stays until the user has been told of it.
+ * Returns the function that uploads a file. Without `replaces`, an existing object makes the first attempt fail, and only a retry replaces it.
  * @type {(path: string, file: Blob, replaces: boolean) => (watch: Watch) => Promise<unknown>}
  */
 export function uploader(path, file, replaces) {
@@ -38,7 +38,7 @@ export function uploader(path, file, replaces) {
   return (watch) =>
     upload(path, file, watch, mayReplace ? {} : { "If-None-Match": "*" }).catch(async (error) => {
       if (error.code !== "PreconditionFailed") throw error;
-      // An attempt whose response was lost may have written it.
+      // An earlier attempt whose response was lost may have written the object.
       if (await hasContent(path, file, watch).catch(() => false)) return;
       mayReplace = true;
       throw new Error("an object of this name exists; Retry replaces it");
@@ -53,7 +53,7 @@ async function upload(path, file, watch, guard) {
   if (file.size <= partBytes)
     return retried(() => request("PUT", path, {}, { headers: { ...headers, ...guard }, body: file, progress, signal }), watch);
 
-  // A cancellation waits for this response, because only that names the upload.
+  // This request cannot be cancelled, because only its response names the upload to abort.
   const uploadId = field(await retried(() => xml("POST", path, { uploads: "" }, { headers, body: new Blob() }), watch), "UploadId");
   unfinished.set(uploadId, path);
   try {

@@ -1,4 +1,4 @@
-// Whether a request is allowed, and why.
+// The form that checks whether a request is allowed, and the display of its verdict.
 
 import { html } from "./dom.js";
 import { get } from "./server.js";
@@ -20,7 +20,7 @@ export function verdict(name) {
 }
 
 /**
- * Anonymous clients come first, then those who may read most.
+ * The sort order of readers: anonymous clients first, then those who may read the most.
  * @param {Reader} reader
  */
 export function rank({ kind, verdict }) {

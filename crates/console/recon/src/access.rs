@@ -1,7 +1,7 @@
-//! Which calls are open to a visitor.
+//! Authorization in the console: which calls and pages are open to a visitor.
 //!
-//! Calls that change something are PUT or DELETE, which a browser sends to another site only after a CORS preflight, and the console
-//! permits none.
+//! Calls that change something use PUT or DELETE. That prevents cross-site requests: a browser sends these methods to another site only
+//! after a CORS preflight, and the console permits none.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::settings;
 /// The pages of every daemon that show its settings or change its log.
 const INSTRUMENTATION: [&str; 4] = ["/conf", "/jmx", "/logLevel", "/stacks"];
 
-/// What a group of calls is about.
+/// The subject of a group of calls, which decides who may make them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// Daemons, pipelines and containers, as the console's own user sees them.
@@ -66,7 +66,7 @@ pub struct Access {
     administrators: Administrators,
     s3_administrators: Administrators,
     hosts: Arc<TrustedHosts>,
-    /// Whether a cluster with S3 access control but no security shows its state to a visitor without a login.
+    /// Whether a cluster with S3 access control but without security shows its state to a visitor who has not logged in.
     admits_anonymous: bool,
 }
 
@@ -88,7 +88,7 @@ impl Access {
         })
     }
 
-    /// The visitor, and the headers to add to the response.
+    /// Authorizes a request for a scope. Returns the visitor and the headers to add to the response, or else the rejection.
     pub async fn admit(
         &self,
         scope: Scope,
@@ -126,7 +126,8 @@ impl Access {
         Ok((visitor.map_err(rejected)?, added))
     }
 
-    /// With S3 access control, its users must reach the console, although a firewall keeps them from the Ozone Manager.
+    /// Whether a scope needs no login. With S3 access control most scopes need one, because S3 users must be able to reach the console even
+    /// though a firewall keeps them from the Ozone Manager.
     async fn is_open(&self, scope: Scope, has_login: bool) -> Result<bool, Failure> {
         let guards = &self.cluster.guards;
         Ok(match scope {
@@ -157,7 +158,7 @@ impl Access {
         if !self.pages_of(Some(login)).await.cluster {
             return Err(for_administrators(login.name()));
         }
-        // A proof needs the Ozone Manager, so pages that anybody may open go without one.
+        // Verifying the credential again needs the Ozone Manager, so it is skipped for pages that are open to anonymous visitors.
         match login {
             _ if self.admits_anonymous => {}
             Login::Key(credentials, holder, _) => {
@@ -196,7 +197,7 @@ impl Access {
                     .prove_administrator(request, session)
                     .await?
                     .ok_or_else(|| for_administrators(&session.name))?;
-                // The Ozone Manager's audit log has only the user as whom they act.
+                // The Ozone Manager's audit log shows only the shared user that these administrators act as, so their own name is logged here.
                 if request.method != Method::GET {
                     tracing::info!(user = ?session.name, call = %request.uri, "an administrator by single sign-on sent a change");
                 }
@@ -205,7 +206,8 @@ impl Access {
         }
     }
 
-    /// Without security, the Ozone Manager believes any name and checks no ACLs, so the console must restrict it.
+    /// Whether an S3 user is an administrator. Without security, the Ozone Manager accepts any user name and checks no ACLs, so the console
+    /// must make this check.
     pub async fn administers(&self, user: &str) -> Result<bool, Failure> {
         Ok(user == ozone_client::user::current()
             || self.administrators.is_admin(user).await
@@ -219,7 +221,7 @@ impl Access {
         self.pages_of(login).await
     }
 
-    /// In a cluster with security or S3 access control.
+    /// The pages of a login in a cluster with security or S3 access control.
     async fn pages_of(&self, login: Option<&Login>) -> Pages {
         let is_open = self.guard.is_none();
         let of_user = |is_admin: bool, keys| Pages {
@@ -232,7 +234,7 @@ impl Access {
         match login {
             None => Pages { cluster: is_open && self.admits_anonymous, ..Pages::default() },
             Some(Login::Key(_, Holder { user, is_restricted, is_administrator, .. }, _)) => {
-                // A tenant's access key is not the principal that may manage it.
+                // The user of a tenant's access key, `TENANT$USER`, is not the principal that may manage the key.
                 let has_keys = !is_restricted && !user.contains('$');
                 let counts = is_open && !is_restricted;
                 let is_admin = counts && *is_administrator;

@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use crate::reply::Failure;
 
 const PUBLIC_URL: &str = "ozonide.recon.s3.public.url";
-/// The gateway accepts any.
+/// The region in signatures. The gateway accepts any.
 const REGION: &str = "us-east-1";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -31,7 +31,7 @@ pub struct Credentials {
     pub secret: String,
     #[serde(skip)]
     pub session_token: Option<String>,
-    /// In milliseconds since 1970, if the console knows it.
+    /// When the credentials expire, in milliseconds since 1970, if the console knows it.
     #[serde(skip)]
     pub expires_ms: Option<u64>,
 }
@@ -42,7 +42,7 @@ impl Credentials {
     }
 }
 
-/// What a request is about, without percent-encoding.
+/// The path and the query of an S3 request, without percent-encoding.
 #[derive(Clone, Default)]
 pub struct Target {
     /// `BUCKET/KEY`, `BUCKET` or nothing.
@@ -68,7 +68,7 @@ struct Origin {
 }
 
 impl Origin {
-    /// Browsers send the host in lower case and without the usual port, and a signature covers it.
+    /// Normalizes the host as browsers do, to lower case and without the default port, because a signature covers it.
     fn new(has_tls: bool, authority: &str) -> Self {
         let (scheme, usual) = if has_tls { ("https", ":443") } else { ("http", ":80") };
         let authority = authority.strip_suffix(usual).unwrap_or(authority).to_ascii_lowercase();
@@ -87,7 +87,7 @@ impl Origin {
     }
 }
 
-/// The address of a port. If the configuration names no host, its daemon is taken to run on `own_host`.
+/// Returns the configured address of a daemon's port. If the configuration names no host, the daemon is assumed to run on `own_host`.
 pub fn configured_address(
     conf: &Configuration,
     (key, bind_key, port): (&str, &str, u16),
@@ -100,11 +100,11 @@ pub fn configured_address(
     Ok(HostPort { host: host.unwrap_or_else(|| own_host.to_owned()), port })
 }
 
-/// One port of the gateway.
+/// One port of the S3 gateway, either HTTP or HTTPS.
 #[derive(Clone)]
 pub struct Gateway {
     own: Origin,
-    /// Where users reach it, which may be a proxy.
+    /// The origin at which users reach the gateway, which may be a proxy.
     public: Origin,
     client: HttpClient<Body>,
 }
@@ -125,7 +125,7 @@ impl Gateway {
         format!("{}://{}", self.public.scheme, self.public.authority)
     }
 
-    /// The response, whatever its status. Both bodies are streamed.
+    /// Signs and sends a request, and returns the response whatever its status. Both bodies are streamed.
     pub async fn send(
         &self,
         Credentials { access_key, secret, session_token, .. }: &Credentials,
@@ -148,7 +148,7 @@ impl Gateway {
         self.exchange(Request::from_parts(parts, body)).await
     }
 
-    /// An unsigned request to STS.
+    /// Sends an unsigned request to STS.
     pub async fn post_form(&self, form: String) -> anyhow::Result<Response> {
         let request = Request::post(format!("{}://{}/", self.own.scheme, self.own.authority));
         self.exchange(
@@ -166,7 +166,7 @@ impl Gateway {
         Ok(response.with_context(failed)?.map(Body::new))
     }
 
-    /// A URL with which anybody can get the object, for `seconds` after `now`.
+    /// Returns a presigned URL, with which anybody can get the object for `seconds` after `now`.
     pub fn presign(
         &self,
         Credentials { access_key, secret, session_token, .. }: &Credentials,
@@ -198,8 +198,8 @@ impl Gateway {
     }
 }
 
-/// A browser resolves the segments `.` and `..`, even if their dots are encoded. So the slashes of such a key are encoded, which the
-/// gateway undoes before it verifies the signature.
+/// Encodes the slashes of a key that has the segments `.` or `..`, because a browser resolves those even if their dots are encoded. The
+/// gateway undoes the encoding before it verifies the signature.
 fn for_browsers(path: &str) -> Result<String, Failure> {
     let is_dots = |segment: &str| matches!(segment, "." | "..");
     match path.strip_prefix('/').and_then(|path| path.split_once('/')) {

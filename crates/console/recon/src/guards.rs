@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::manager::ask;
 use crate::reply::Failure;
 
-/// Pages that examine an outage of the Ozone Managers wait no longer for them.
+/// How long to wait for an Ozone Manager. It is short, because some pages are meant to examine an outage of the Ozone Managers.
 const OM_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Guards {
@@ -30,7 +30,7 @@ impl Guards {
         })
     }
 
-    /// For a decision about access. It fails while no Ozone Manager responds.
+    /// Whether the cluster has access control, for authorization decisions. It fails while no Ozone Manager responds.
     pub async fn has_access_control(&self) -> Result<bool, Failure> {
         match &self.watch {
             Some(watch) if !self.is_set => Ok(ask(watch.current()).await?.access_control),
@@ -38,14 +38,14 @@ impl Guards {
         }
     }
 
-    /// For a decision that must not wait for an Ozone Manager. If none has ever responded, there may be access control.
+    /// Whether the cluster may have access control, for a decision that must not wait for an Ozone Manager. True if none has ever responded.
     pub async fn may_have_access_control(&self) -> bool {
         let Some(watch) = self.watch.as_ref().filter(|_| !self.is_set) else { return self.is_set };
         drop(timeout(OM_TIMEOUT, watch.current()).await);
         watch.known().access_control
     }
 
-    /// Only for what the pages offer. Without a response, it is what an Ozone Manager has said last, or else the setting.
+    /// A guess that only decides what the pages offer. Without a response, it is the last answer of an Ozone Manager, or else the setting.
     pub async fn presumes_access_control(&self) -> bool {
         if let Ok(Ok(found)) = timeout(OM_TIMEOUT, self.has_access_control()).await {
             self.last.store(found, Ordering::Relaxed);
@@ -60,7 +60,7 @@ impl Guards {
         }
     }
 
-    /// Whether the Ozone Manager counts this user as an administrator, as it does the one that the cluster stores.
+    /// Whether the Ozone Manager counts this user as an administrator, which includes the administrator that the cluster stores.
     pub async fn is_administrator(&self, user: &str) -> Result<bool, Failure> {
         match &self.watch {
             Some(watch) => ask(watch.is_administrator(user)).await,

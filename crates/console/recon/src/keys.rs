@@ -21,7 +21,7 @@ use crate::reply::{self, Failure, Reply, required};
 #[derive(Deserialize)]
 #[serde(tag = "change", rename_all = "camelCase")]
 enum Change {
-    /// Empty texts are absent.
+    /// An empty `expires` or `policy` means that the key has none.
     Add {
         description: String,
         expires: String,
@@ -107,7 +107,7 @@ async fn change(
         Change::Disable { id } => Action::UpdateKey(of(id, true)),
         Change::Remove { id } => Action::DeleteKey(of(id, false)),
     };
-    // A Kerberos user becomes an S3 user with their first key. An access key must not bring back its user, who was just removed.
+    // A Kerberos user becomes an S3 user with their first key. A login by access key must not recreate its user, who may just have been removed.
     let creates_user = own.is_some_and(|own| !own.is_by_key);
     ask(Identities(&client).submit(identity::Change {
         action: Some(action),

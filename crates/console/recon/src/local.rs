@@ -1,4 +1,4 @@
-//! What only `ozone local run` knows of its datanodes: their names, and that they share one disk.
+//! The datanodes of `ozone local run`: only that command knows their names, and that they share one disk.
 
 use anyhow::Context;
 use hdds_client::addresses::HostPort;
@@ -6,7 +6,7 @@ use ozone_config::Configuration;
 
 const DATANODES: &str = "ozonide.recon.local.datanodes";
 
-/// The names by the addresses of the web ports. It is empty in any other cluster.
+/// The names of the datanodes, by the addresses of their web ports. The list is empty in any other cluster.
 pub struct LocalDatanodes(Vec<(HostPort, String)>);
 
 impl LocalDatanodes {
@@ -24,7 +24,7 @@ impl LocalDatanodes {
         found.map(|(_, name)| name.as_str())
     }
 
-    /// The capacity or the free space of the cluster, from that of each datanode.
+    /// Combines the capacity or the free space of each datanode into that of the cluster. Local datanodes share a disk, so theirs is not summed.
     pub fn total(&self, bytes: impl Iterator<Item = i64>) -> i64 {
         bytes.fold(0, if self.0.is_empty() { i64::saturating_add } else { i64::max })
     }

@@ -21,7 +21,7 @@ use crate::login::{self, Logins};
 use crate::relay::{self, ERROR_BYTES_MAX};
 use crate::reply::{self, Failure, Reply, parameter};
 
-/// SigV4's limit.
+/// The longest lifetime of a presigned URL that SigV4 allows.
 const SHARE_SECONDS_MAX: u32 = 7 * 24 * 3_600;
 
 pub fn routes(logins: Arc<Logins>) -> Router {
@@ -33,7 +33,7 @@ pub fn routes(logins: Arc<Logins>) -> Router {
         .with_state(logins)
 }
 
-/// The parameter `path`, and those of the others that `keep` selects.
+/// Returns the target of a request: its parameter `path`, and those other parameters that `keep` selects.
 pub fn target(request: &Parts, keep: fn(&str) -> bool) -> Result<Target, Failure> {
     let pairs = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
     let query = pairs.into_owned().filter(|(name, _)| name != "path" && keep(name)).collect();
@@ -61,7 +61,7 @@ async fn relay(State(logins): State<Arc<Logins>>, request: Request) -> Reply {
     Ok(relay::inert(Response::from_parts(head, body), &target.path))
 }
 
-/// A link ends no later than the credentials that sign it.
+/// Creates a presigned link. It expires no later than the credentials that sign it.
 async fn share(State(logins): State<Arc<Logins>>, request: Parts) -> Reply {
     let credentials = logins.lasting_credentials(&request).await?;
     let target = target(&request, |_| false)?;
@@ -79,13 +79,13 @@ async fn share(State(logins): State<Arc<Logins>>, request: Parts) -> Reply {
     ))
 }
 
-/// What a bucket without the setting Object Ownership does, which S3's API does not tell.
+/// Reports whether the cluster is a single account. That decides how a bucket without Object Ownership behaves, and S3's API does not show it.
 async fn ownership(State(logins): State<Arc<Logins>>, request: Parts) -> Reply {
     logins.credentials(&request).await?;
     Ok(reply::json(&json!({ "isSingleAccount": logins.cluster.guards.is_single_account().await? })))
 }
 
-/// The address under which users reach the gateway.
+/// Returns the URL at which users reach the gateway.
 async fn endpoint(State(logins): State<Arc<Logins>>, request: Parts) -> Reply {
     logins.credentials(&request).await?;
     Ok(reply::json(&json!({ "url": logins.gateway(&request).public_url() })))

@@ -1,4 +1,4 @@
-//! The quota of a bucket, which S3's API lacks. The Ozone Manager authorizes the visitor.
+//! Sets the quota of a bucket, for which S3's API has no call. The Ozone Manager authorizes the visitor.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::manager::{ask, split};
 use crate::reply::{self, Reply, required};
 
-/// `None` removes a limit.
+/// The limits of a bucket. `None` removes a limit.
 #[derive(Deserialize)]
 struct Quota {
     bytes: Option<i64>,
@@ -28,7 +28,7 @@ pub fn routes() -> Router<Arc<Cluster>> {
     Router::new().route("/quota", put(set))
 }
 
-/// Tells the data pages the volume of the S3 buckets, if the visitor may send requests to the Ozone Manager.
+/// The route that returns the volume of the S3 buckets to the data pages, if the visitor may send requests to the Ozone Manager.
 pub fn volume_route(access: Arc<Access>, cluster: Arc<Cluster>) -> Router {
     let volume = move |request: Parts| async move {
         let is_admitted = access.admit(Scope::Delegated, &request).await.is_ok();

@@ -1,4 +1,4 @@
-//! Passes one request of a page to the S3 gateway, and makes its response harmless.
+//! Relays one request of a page to the S3 gateway, and keeps the browser from rendering the response.
 
 use std::io;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use tokio::time::timeout;
 use crate::gateway::{self, Credentials, Gateway, Target};
 use crate::reply::{Failure, Reply};
 
-/// The gateway itself would wait for a leader of the Ozone Managers for minutes.
+/// The timeout of a GET or HEAD. The gateway itself would wait minutes for a leader of the Ozone Managers.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// For a write or a download that makes no progress. It outlasts a failover and the replacement of a pipeline.
+/// The timeout of a write or a download that makes no progress. It outlasts a failover and the replacement of a pipeline.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub const ERROR_BYTES_MAX: usize = 1 << 20;
-/// More than the largest part that a page sends for a file of a terabyte.
+/// The most bytes of a rejected upload that are read. This is more than the largest part that a page sends for a file of a terabyte.
 const DISCARDED_BYTES_MAX: usize = 128 << 20;
 const REQUEST_HEADERS: [&str; 12] = [
     "content-length",
@@ -101,8 +101,8 @@ async fn pump(
     tokio::time::sleep(patience).await;
 }
 
-/// A browser reads no response before it has sent the whole request. Without this, it would report a rejected upload as a lost
-/// connection.
+/// Reads and drops the rest of a request's body. A browser reads no response before it has sent the whole request, and would otherwise
+/// report a rejected upload as a lost connection.
 async fn discard(mut chunks: BodyDataStream) {
     let mut bytes = 0;
     while bytes < DISCARDED_BYTES_MAX
@@ -129,7 +129,7 @@ pub fn only(headers: &HeaderMap, names: &[&'static str]) -> HeaderMap {
     names.iter().filter_map(pair).collect()
 }
 
-/// Makes a response one that a browser saves and never renders, whatever the owner of the object at `path` has set.
+/// Rewrites a response so that a browser saves it and never renders it, whatever headers the owner of the object at `path` has set.
 pub fn inert(mut response: Response, path: &str) -> Response {
     let stored = response.headers();
     let mut headers = only(stored, &RESPONSE_HEADERS);

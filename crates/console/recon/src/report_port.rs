@@ -1,7 +1,7 @@
-//! The port on which Java's Recon takes the reports of datanodes.
+//! The port on which Java's Recon receives the reports of datanodes.
 //!
-//! The console needs no reports. But deployments that were made for Recon probe this port, and the rejection of every protocol tells
-//! datanodes that nothing is wrong.
+//! The console needs no reports. But deployments that were made for Recon probe this port, so it is open and rejects every protocol.
+//! Datanodes take that rejection as normal.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,11 +9,11 @@ use hadoop_rpc::server::{RpcServer, ServerSettings};
 use hdds_client::addresses::recon_address_for_datanodes;
 use ozone_config::Configuration;
 
-/// Opens it on the console's `ip`, if the configuration names a Recon.
+/// Opens the port on the console's `ip`, if the configuration names a Recon.
 pub(crate) async fn open(conf: &Configuration, ip: IpAddr) -> Option<RpcServer> {
     let address = SocketAddr::new(ip, recon_address_for_datanodes(conf).ok()??.port);
     let settings = ServerSettings { io_threads: 1, ..ServerSettings::default() };
-    // A Java Recon may run beside the console.
+    // A failure is only logged, because a Java Recon beside the console may have the port.
     let opened = RpcServer::start(address, settings, Vec::new()).await;
     opened
         .inspect_err(|error| tracing::info!(%address, %error, "failed to open the port of Recon"))

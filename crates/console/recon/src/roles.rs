@@ -1,4 +1,4 @@
-//! Roles, as `ozone admin role` manages them, and the providers that they can trust. Every request is the visitor's own.
+//! Roles, as `ozone admin role` manages them, and the providers that they can trust. Every request is sent in the visitor's name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ enum Change {
         role: String,
         document: String,
     },
-    /// Without a document, it removes the policy.
+    /// Sets an inline policy of a role, or removes it if there is no document.
     RolePolicy {
         role: String,
         name: String,

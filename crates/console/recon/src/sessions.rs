@@ -1,4 +1,4 @@
-//! Random tokens that stand for something for a while. They live in memory, so a restart ends them.
+//! Random tokens with a limited lifetime, for logins and download tickets. They live in memory, so a restart ends them.
 //!
 //! A session's token travels in a header, not in a cookie: browsers send cookies to every port of a host, and with the requests of
 //! other sites.
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use crate::reply::Failure;
 
 const HEADER: &str = "x-console-session";
-/// As long as Hadoop's authentication cookie.
+/// The lifetime of a login, which equals that of Hadoop's authentication cookie.
 pub const LOGIN_LIFETIME: Duration = Duration::from_hours(10);
 const SESSIONS_MAX: usize = 1024;
 
 pub struct Sessions<T> {
     lifetime: Duration,
-    /// The oldest first.
+    /// The open sessions, oldest first.
     open: Mutex<VecDeque<Session<T>>>,
 }
 
@@ -35,7 +35,7 @@ impl<T: Clone> Sessions<T> {
         Self { lifetime, open: Mutex::default() }
     }
 
-    /// Returns the token. If there are too many, the owner who has most loses their oldest.
+    /// Opens a session, and returns its token. At the limit, the owner with the most sessions loses their oldest one.
     pub fn open(&self, owner: &str, value: T) -> Result<String, Failure> {
         let (token, now) = (new_token()?, Instant::now());
         let mut open = self.open.lock();
@@ -74,7 +74,7 @@ pub fn new_token() -> Result<String, Failure> {
     Ok(hex::encode(token))
 }
 
-/// Takes the same time wherever they differ.
+/// Compares two tokens in constant time.
 fn is_equal(one: &str, other: &str) -> bool {
     let difference = one.bytes().zip(other.bytes()).fold(0, |found, (a, b)| found | (a ^ b));
     one.len() == other.len() && difference == 0
@@ -85,7 +85,7 @@ pub fn token(headers: &HeaderMap) -> &str {
     headers.get(HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Makes a request one of the session with this token.
+/// Sets the session token of a request.
 pub fn set_token(headers: &mut HeaderMap, token: &str) {
     headers.insert(HEADER, HeaderValue::from_str(token).unwrap_or(HeaderValue::from_static("")));
 }

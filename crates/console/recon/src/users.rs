@@ -1,4 +1,4 @@
-//! Users, groups and policies, as `ozone admin user`, `group` and `policy` manage them. Every request is the visitor's own.
+//! Users, groups and policies, as `ozone admin user`, `group` and `policy` manage them. Every request is sent in the visitor's name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ enum Change {
         user: String,
         group: String,
     },
-    /// Without a document, it removes the policy.
+    /// Sets an inline policy of a user, or removes it if there is no document.
     UserPolicy {
         user: String,
         name: String,
@@ -151,7 +151,7 @@ async fn apply(client: &OzoneClient, volume: &str, change: Change) -> Result<Val
         }
         Change::RemoveUser { user } => {
             let others = Identities(client).remove_user(&user).await?;
-            // The user is removed, whether or not the visitor may list the buckets.
+            // The user is already removed, so a visitor who may not list the buckets gets no error.
             let buckets =
                 Identities(client).buckets_naming(volume, &user).await.unwrap_or_default();
             return Ok(json!({ "others": others.join(", "), "buckets": buckets.join(", ") }));

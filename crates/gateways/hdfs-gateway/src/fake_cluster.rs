@@ -32,13 +32,13 @@ use crate::ports::{DataPorts, OwnPort};
 use crate::settings::{Hdfs, View};
 use crate::users::Users;
 
-/// Of every server and client. Nothing connects to it.
+/// The address of every server and client. Nothing connects to it.
 pub const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
-/// Of the blocks that HDFS clients see.
+/// The size of the blocks that HDFS clients see.
 pub const BLOCK_BYTES: usize = 32 << 10;
-/// Of the stored blocks that a write or a conversion creates.
+/// The largest stored block that a write or a conversion creates.
 const STORED_BYTES_MAX: usize = 20 << 10;
-/// Also the size of a cell.
+/// The size of a chunk, and of an erasure coding cell.
 const CHUNK_BYTES: usize = 4 << 10;
 const DATA_UNITS: u32 = 2;
 const UNITS: u32 = 3;
@@ -46,9 +46,9 @@ const UNITS: u32 = 3;
 /// Where a gateway runs.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Place {
-    /// Its tokens have no excerpt.
+    /// A gateway in its own process. Its tokens have no excerpt.
     Alone,
-    /// Its tokens have one, like those of a gateway in an Ozone Manager.
+    /// A gateway beside a datanode. Its tokens have an excerpt, like those of a gateway in an Ozone Manager.
     Colocated,
     InDatanode,
 }
@@ -56,9 +56,9 @@ pub enum Place {
 pub struct Stored {
     data: Bytes,
     is_striped: bool,
-    /// Stands for the datanodes with its replicas. It is never used again after a move.
+    /// A number that stands for the datanodes with the block's replicas. It is never used again after a move.
     pub placement: u64,
-    /// A conversion has replaced it.
+    /// Whether a conversion to erasure coding has replaced the block.
     pub is_converted: bool,
 }
 
@@ -77,10 +77,10 @@ pub struct World {
     pub blocks: BTreeMap<u64, Stored>,
     pub gateways: Vec<Gateway>,
     pub is_om_away: bool,
-    /// Of each call to the Ozone Manager.
+    /// The latency of each call to the Ozone Manager.
     pub latency: Duration,
     pub are_datanodes_down: bool,
-    /// The Ozone Manager is of an earlier release.
+    /// Whether the Ozone Manager is of an earlier release, which rejects the heartbeats of gateways.
     pub lacks_heartbeats: bool,
     /// The number of key lookups so far.
     pub lookups: usize,
@@ -224,7 +224,7 @@ impl World {
         })
     }
 
-    /// `None` if what it asks for does not exist.
+    /// Answers a request to the Ozone Manager; `None` if what it asks for does not exist.
     fn submit(&mut self, request: &OmRequest) -> Option<OmResponse> {
         let mut response = OmResponse::default();
         if let Some(get) = &request.get_key_info_request {

@@ -1,7 +1,8 @@
 //! Streams selected objects as a zip archive, one chunk at a time.
 //!
-//! An entry takes as much room as its object, so the length of the archive is known before its first byte. The response announces it, and ends early
-//! if an object cannot be read: a browser then reports a failed download, also behind a proxy, and the archive has no directory.
+//! An entry takes as much space as its object, so the length of the archive is known before its first byte. The response announces that
+//! length, and ends early if an object cannot be read. A browser then reports a failed download, also behind a proxy, and the archive has
+//! no central directory.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -29,10 +30,10 @@ use crate::reply::{Failure, Reply};
 
 /// The extra field with which Android's tools align entries. Readers skip it.
 const PADDING: ExtraFieldId = ExtraFieldId::new(0xd935);
-/// The id and the length of an extra field.
+/// The size of an extra field's header, which has its id and its length.
 const FIELD_HEADER_BYTES: u64 = 4;
 
-/// Of the last download of an archive, for the page's list of transfers.
+/// The progress of the last download of an archive, for the page's list of transfers.
 #[derive(Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
@@ -48,7 +49,7 @@ pub struct Archive {
 }
 
 struct Entry {
-    /// Relative to the selection's folder.
+    /// The key, relative to the selection's folder.
     key: String,
     name: String,
     object: Object,
@@ -62,7 +63,7 @@ pub struct Plan {
     _memory: Share,
 }
 
-/// What the zip writer has produced and the browser has yet to get.
+/// The bytes that the zip writer has produced, and that are not yet sent to the browser.
 #[derive(Clone, Default)]
 struct Pending(Arc<Mutex<Vec<u8>>>);
 
@@ -90,7 +91,7 @@ impl Write for Counter {
 }
 
 impl Entry {
-    /// Writes the header. A folder has no data to follow.
+    /// Writes the entry's header, and returns the writer for its data. A folder has no data, and gets `None`.
     fn start<'a, W: Write>(
         &self,
         zip: &'a mut ZipArchiveWriter<W>,
@@ -113,7 +114,7 @@ impl Entry {
     }
 }
 
-/// The data of an entry: the object, or only the deflate stream in it.
+/// Opens the data of an entry: the whole object or, if it is to be decompressed, only the deflate stream in it.
 async fn open(
     source: &Source,
     path: String,
@@ -150,7 +151,7 @@ fn entries_of(objects: impl IntoIterator<Item = (String, Object)>) -> Vec<Entry>
         .collect()
 }
 
-/// Writes the archive with zeroes in place of the data.
+/// Writes the archive with zeroes in place of the data, to learn its length.
 fn write_blank<W: Write>(entries: &[Entry], output: W) -> anyhow::Result<W> {
     let (mut zip, zeroes) = (ZipArchiveWriter::new(output), vec![0; 16 << 20]);
     for entry in entries {
@@ -187,7 +188,7 @@ impl Archive {
         self.cancelled.notify_one();
     }
 
-    /// Lists the objects. A plan holds one of `turns` for as long as it takes memory.
+    /// Lists the objects and computes the archive's length. A plan holds one of `turns` for as long as it takes memory.
     pub async fn plan(&self, source: &Source, turns: &Turns) -> Result<Plan, Failure> {
         let _turn = turns.take(&source.user)?;
         let (objects, _memory) = source.list(&self.selection).await?;

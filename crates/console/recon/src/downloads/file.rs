@@ -36,7 +36,7 @@ pub async fn describe(client: &OzoneClient, path: &str) -> Result<Value, Failure
     }))
 }
 
-/// The key, or the range that `request` names unless the key has changed.
+/// Returns the key's data, or the range that `request` names. `If-Range` and `If-Match` detect a key that has changed.
 pub async fn read(client: &OzoneClient, path: &str, request: &HeaderMap, share: Share) -> Reply {
     let key = find(client, path).await?;
     let size = key.summary.data_size;

@@ -15,22 +15,22 @@ use tokio::sync::mpsc;
 
 use crate::relay::STALL_TIMEOUT;
 
-/// The checksum and the size at the end of gzip data.
+/// The size of a gzip trailer, which has the checksum and the length.
 const TRAILER_BYTES: u64 = 8;
-/// A larger entry has longer records than the archive has planned.
+/// The largest entry that can be passed on compressed. A larger one needs longer zip records than the archive has planned.
 const ENTRY_BYTES_MAX: u64 = u32::MAX as u64 - 1;
-/// The header's place is filled with an extra field of the entry, whose length is limited.
+/// The largest gzip header. Its space is filled with an extra field of the entry, whose length is limited.
 const HEADER_BYTES_MAX: u64 = 32 << 10;
 
 /// The deflate stream inside an object.
 pub struct Deflated {
     pub range: Range<u64>,
-    /// Of the decompressed data.
+    /// The CRC32 of the decompressed data.
     pub crc: u32,
     pub plain_bytes: u64,
 }
 
-/// An object whose name says that it is compressed stays so.
+/// Whether the visitor gets an object decompressed. An object whose name ends in `.gz` or `.tgz` stays compressed.
 pub fn is_decompressed(encoding: Option<&HeaderValue>, path: &str) -> bool {
     encoding.is_some_and(|it| it == "gzip")
         && ![".gz", ".tgz"].iter().any(|end| path.ends_with(end))
@@ -78,7 +78,7 @@ fn locate(chunks: Chunks, stored_bytes: u64) -> Option<Deflated> {
     (fits && end == stored_bytes).then_some(Deflated { range, crc, plain_bytes })
 }
 
-/// Reads a whole object. `None` unless it is exactly one valid gzip member, of less than 4 GiB.
+/// Reads a whole object, and locates its deflate stream. Returns `None` unless the object is exactly one valid gzip member of less than 4 GiB.
 pub async fn examine(body: Body, stored_bytes: u64) -> anyhow::Result<Option<Deflated>> {
     let (mut stream, (sender, receiver)) = (body.into_data_stream(), mpsc::channel(1));
     let chunks = Chunks { receiver, chunk: Bytes::new(), position: 0 };

@@ -36,15 +36,16 @@ use crate::relay;
 use crate::reply::{self, Failure, Reply, parameter, required};
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 
-/// How long a download waits for memory. A browser does not retry it.
+/// How long a download waits for memory. A browser does not retry a download that was throttled.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 const SELECTION_BYTES_MAX: usize = 128 << 10;
-/// A browser's PDF viewer does not load in a sandbox. It runs in an origin of its own, and only the console may frame it.
+/// The content security policy of a PDF preview. It has no sandbox, because a browser's PDF viewer does not load in one. The viewer runs in
+/// an origin of its own, and only the console may frame it.
 const PDF_POLICY: &str = "default-src 'none'; frame-ancestors 'self'";
 
 enum Content {
     Object(Target),
-    /// The path of a key in any volume, and who has asked for it.
+    /// The path of a key in any volume, and the visitor who has requested it.
     File(String, Visitor),
     Archive(Arc<Archive>),
 }
@@ -63,7 +64,7 @@ struct Downloads {
     budget: MemoryBudget,
 }
 
-/// The memory for files that the console reads itself, and for the listings of archives. Objects of S3 only pass through.
+/// Creates the memory budget for files that the console reads itself, and for the listings of archives. S3 objects only pass through, and need none.
 pub fn budget(conf: &Configuration) -> Result<MemoryBudget, ConfigError> {
     let setting = BudgetSetting::CONSOLE;
     Ok(MemoryBudget::new(setting.read(conf)?, setting.key, ADMISSION_TIMEOUT))
@@ -119,7 +120,7 @@ async fn ticket_to_object(State(this): State<Arc<Downloads>>, request: Parts) ->
     Ok(reply::json(&json!({ "ticket": this.issue(&request, Content::Object(target))? })))
 }
 
-/// Lists the selection once, so that the page learns its size, or why it cannot be downloaded.
+/// Issues a ticket to an archive. The selection is listed once, so that the page learns its size, or why it cannot be downloaded.
 async fn ticket_to_archive(
     State(this): State<Arc<Downloads>>,
     request: Parts,
@@ -177,13 +178,15 @@ async fn download(
     Ok(for_browser(relay::inert(response, path), path, is_pdf))
 }
 
-/// The gateway sends the whole object if it has changed since the first part of a resumed download.
+/// Relays the download of an object. With `If-Range`, the gateway sends the whole object if it has changed since the first part of a
+/// resumed download.
 async fn object(source: &Source, target: &Target, request: &Parts) -> Reply {
     let headers = relay::only(&request.headers, &["range", "if-range", "if-match"]);
     source.send(target, headers).await
 }
 
-/// Lets the browser decompress an object, unless its name says that it is compressed. Only the console chooses a type to render.
+/// Lets the browser decompress an object, unless its name says that it is compressed, and render it if the page has asked for a PDF
+/// preview. The object's own content type never causes rendering.
 fn for_browser(mut response: Response, path: &str, is_pdf: bool) -> Response {
     let is_shown = is_pdf && response.status().is_success();
     let headers = response.headers_mut();

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
-/// These characters change the order in which a name is shown, so that `exe.txt` can be a program.
+/// Whether a character is a bidirectional control. These reorder a name on screen, so that what looks like `exe.txt` can be a program.
 fn reorders(letter: char) -> bool {
     matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -23,7 +23,8 @@ fn safe(key: &str) -> String {
     path.split('/').map(safe_segment).collect::<Vec<_>>().join("/") + end
 }
 
-/// It is equal for names that are one file on macOS or Windows: by letter case, by Unicode form, or by dots and spaces at their end.
+/// Returns a form that is equal for names which macOS or Windows treat as one file: those that differ only in letter case, in Unicode
+/// normalization, or in trailing dots and spaces.
 fn folded(name: &str) -> String {
     let segments: Vec<_> = name.split('/').map(|it| it.trim_end_matches(['.', ' '])).collect();
     let name = segments.join("/");
@@ -34,7 +35,7 @@ fn folded(name: &str) -> String {
     name.to_lowercase().to_uppercase()
 }
 
-/// One name for each key, all different. Among equal names, the first key that needs no change keeps its own, unless a folder has it.
+/// Returns a distinct entry name for each key. Among colliding names, the first key that needs no change keeps its name, unless a folder has it.
 pub fn of_keys(keys: &[&str]) -> Vec<String> {
     let mut names: Vec<_> = keys.iter().map(|key| safe(key)).collect();
     let forms: Vec<_> = names.iter().map(|name| folded(name)).collect();
@@ -42,7 +43,7 @@ pub fn of_keys(keys: &[&str]) -> Vec<String> {
     for form in &forms {
         folders.extend(form.match_indices('/').map(|(end, _)| &form[..end]));
     }
-    // For each form: which key keeps the name, and the last number that another has got.
+    // For each folded name: the index of the key that keeps it, and the last number that was appended to another key.
     let mut holders: HashMap<&str, (usize, u32)> = HashMap::new();
     for is_unchanged in [true, false] {
         for at in (0..keys.len()).filter(|at| (keys[*at] == names[*at]) == is_unchanged) {
@@ -52,7 +53,7 @@ pub fn of_keys(keys: &[&str]) -> Vec<String> {
     let mut numbered = HashSet::new();
     for (at, (name, form)) in names.iter_mut().zip(&forms).enumerate() {
         let (holder, mut number) = holders[&**form];
-        // Two folders of one name merge, and their files are told apart.
+        // Folders are not renamed: two with the same name merge, and only their files are made distinct.
         if name.ends_with('/') || holder == at && !folders.contains(&**form) {
             continue;
         }

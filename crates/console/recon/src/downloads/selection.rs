@@ -18,7 +18,7 @@ use crate::login::Logins;
 use crate::relay::{self, ERROR_BYTES_MAX, STALL_TIMEOUT};
 use crate::reply::{Failure, Reply};
 
-/// An archive's directory is written last, so its names stay in memory.
+/// The limits of an archive. Its central directory is written last, so all names stay in memory.
 const OBJECTS_MAX: usize = 100_000;
 const NAME_BYTES_MAX: usize = 16 << 20;
 const PAGE_BYTES_MAX: usize = 8 << 20;
@@ -32,7 +32,7 @@ const BUDGET_PERCENT_MAX: u64 = 75;
 #[derive(Deserialize)]
 pub struct Selection {
     pub bucket: String,
-    /// Empty, or it ends with a slash.
+    /// The prefix of the folder, which is empty or ends with a slash.
     pub folder: String,
     pub keys: Vec<String>,
     /// Every object whose name begins with one of these is selected.
@@ -44,10 +44,10 @@ pub struct Object {
     pub modified_seconds: i64,
 }
 
-/// Who reads the objects. It keeps no credentials, because an archive can outlast them.
+/// The visitor's access to the objects. It fetches the credentials for each request, because an archive can outlast them.
 pub struct Source {
     pub logins: Arc<Logins>,
-    /// It has the token of the login.
+    /// The visitor's request, which has the token of the login.
     pub request: Parts,
     pub user: String,
     pub budget: MemoryBudget,
@@ -59,7 +59,7 @@ struct Page {
 }
 
 impl Source {
-    /// The selected objects by their names in the folder, and the memory for their archive.
+    /// Returns the selected objects by their names in the folder, and the memory reservation for their archive.
     pub async fn list(
         &self,
         selection: &Selection,
@@ -125,7 +125,7 @@ impl Source {
         Ok(page.context("failed to read the listing")?)
     }
 
-    /// The response to a GET, whatever its status.
+    /// Sends a GET, and returns the response whatever its status.
     pub async fn send(&self, target: &Target, headers: HeaderMap) -> Reply {
         let credentials = self.logins.credentials(&self.request).await?;
         let gateway = self.logins.gateway(&self.request);
@@ -133,7 +133,7 @@ impl Source {
         Ok(tokio::time::timeout(STALL_TIMEOUT, sent).await.map_err(|_| relay::timed_out())??)
     }
 
-    /// Fails with the gateway's error code and message.
+    /// As [`Self::send`], but an error status fails with the gateway's error code and message.
     pub async fn get(&self, target: &Target, headers: HeaderMap) -> Reply {
         let response = self.send(target, headers).await?;
         if response.status().is_success() { Ok(response) } else { Err(failure(response).await) }

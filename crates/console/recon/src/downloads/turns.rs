@@ -1,4 +1,4 @@
-//! Limits the archives in progress, which hold their listings in memory, and keeps one user from taking all turns.
+//! Limits the number of archives in progress, because they hold their listings in memory. Each takes a turn, and one user cannot take all turns.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::reply::Failure;
 const AT_ONCE: usize = 16;
 const OF_ONE_USER: usize = 4;
 
-/// The user of each turn.
+/// The turns that are taken, each by the name of its user.
 #[derive(Clone, Default)]
 pub struct Turns(Arc<Mutex<Vec<String>>>);
 

@@ -1,4 +1,4 @@
-//! One login for all pages, whatever has proved it.
+//! Logins: one login serves all pages, however the visitor has authenticated.
 //!
 //! | Proof | Requests to S3 are signed with | It ends early when |
 //! |---|---|---|
@@ -34,13 +34,13 @@ use crate::manager::{KeyStatus, ask};
 use crate::reply::Failure;
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 
-/// The token of a visitor without a login. No other site can send it, because it is a header.
+/// The token of a visitor without a login. Other sites cannot send it, because it travels in a custom header.
 const GUEST: &str = "guest";
-/// How long a login by access key opens the data without a new proof.
+/// How long a login by access key can use the data pages before its key is verified again.
 const PROOF_LIFETIME: Duration = Duration::from_secs(5);
 
 pub enum Login {
-    /// With the time of its last proof by the gateway.
+    /// A login by access key, with the time when the gateway last verified the key.
     Key(Arc<Credentials>, Holder, Mutex<Instant>),
     Principal(ozone_http::Visitor, OnceCell<Arc<Credentials>>),
     SingleSignOn(Arc<sso::Session>),
@@ -49,7 +49,7 @@ pub enum Login {
 pub struct Logins {
     sessions: Sessions<Arc<Login>>,
     plain: Gateway,
-    /// Only if the console serves HTTPS.
+    /// The gateway's HTTPS port. It is set only if the console serves HTTPS.
     secure: Option<Gateway>,
     provider: Option<Arc<sso::Provider>>,
     pub cluster: Arc<Cluster>,
@@ -60,7 +60,7 @@ fn ended() -> Failure {
 }
 
 impl Login {
-    /// What the header of the pages shows.
+    /// The user name that the header of the pages shows.
     pub fn name(&self) -> &str {
         match self {
             Self::Key(_, holder, _) => &holder.user,
@@ -86,7 +86,8 @@ impl Logins {
         })
     }
 
-    /// TLS exactly if the browser uses it, so that `aws:SecureTransport` stays true to its name.
+    /// Returns the gateway's port for a request. It has TLS exactly if the browser uses TLS, so that `aws:SecureTransport` reflects the
+    /// visitor's connection.
     pub fn gateway(&self, request: &Parts) -> &Gateway {
         let has_tls = request.extensions.get::<OverTls>().is_some();
         self.secure.as_ref().filter(|_| has_tls).unwrap_or(&self.plain)
@@ -108,11 +109,11 @@ impl Logins {
         )
     }
 
-    /// What signs the visitor's requests to S3.
+    /// Returns the credentials that sign the visitor's requests to S3.
     pub async fn credentials(&self, request: &Parts) -> Result<Arc<Credentials>, Failure> {
         match self.get(&request.headers).as_deref() {
             Some(Login::Key(credentials, holder, proven)) => {
-                // The key outlasts the end of its user's sessions, so the gateway would go on accepting it.
+                // The login is checked regularly, because the key stays valid at the gateway when its user's sessions are ended.
                 let (asked, last) = (Instant::now(), *proven.lock());
                 if asked.duration_since(last) >= PROOF_LIFETIME {
                     let found = Box::pin(sts::identify(self.gateway(request), credentials)).await?;
@@ -139,7 +140,7 @@ impl Logins {
         }
     }
 
-    /// What signs a link. The session of a role is renewed first, so that the link lasts as long as it can.
+    /// Returns the credentials that sign a shared link. The session of a role is renewed first, so that the link lasts as long as it can.
     pub async fn lasting_credentials(&self, request: &Parts) -> Result<Arc<Credentials>, Failure> {
         match self.get(&request.headers).as_deref() {
             Some(Login::SingleSignOn(session)) => self.of_role(request, session, Need::Fresh).await,
@@ -161,7 +162,7 @@ impl Logins {
         need: Need,
     ) -> Result<Arc<Credentials>, Failure> {
         let session = Arc::clone(session);
-        // A request that is dropped must not lose a refresh token that the provider has just replaced.
+        // This runs in a task, so that a cancelled request cannot lose a refresh token that the provider has just issued.
         let found = tokio::spawn(async move { session.credentials(need).await });
         found.await.map_err(anyhow::Error::from)??.ok_or_else(|| self.revoke(request))
     }
@@ -198,7 +199,7 @@ impl Logins {
         }
     }
 
-    /// Proves an access key again. A cache would give a removed administrator time to create a new one.
+    /// Verifies a login's access key again. The result is not cached, because that would give a removed administrator time to create a new key.
     pub async fn prove_key(
         &self,
         request: &Parts,
@@ -215,7 +216,7 @@ impl Logins {
         holder.filter(|it| it.continues(first)).ok_or_else(|| self.revoke(request))
     }
 
-    /// Proves a login by single sign-on again, and returns the user as whom it administers the cluster.
+    /// Verifies a login by single sign-on again. If it is an administrator's, returns the user that it acts as.
     pub async fn prove_administrator(
         &self,
         request: &Parts,

@@ -50,7 +50,8 @@ fn open(access: &Access, login: Login, proof: &str) -> Reply {
     tracing::info!(user = ?login.name(), ?proof, "user logged in to the console");
     let (login, logins) = (Arc::new(login), Arc::clone(&access.logins));
     let token = logins.sessions.open(login.name(), Arc::clone(&login))?;
-    // Now, so that removing the user ends this login. It must not wait for the Ozone Manager, whose outage it may be meant to examine.
+    // The hidden key is created at once, so that removing the user ends this login. That runs in the background, because the visitor may be
+    // logging in to examine an outage of the Ozone Manager.
     tokio::spawn(async move {
         if let Login::Principal(user, key) = &*login {
             drop(key.get_or_try_init(|| logins.create_key(&user.principal)).await);
@@ -64,7 +65,7 @@ async fn by_principal(State(access): State<Arc<Access>>, mut request: Parts) -> 
         .guard
         .as_ref()
         .ok_or_else(|| Failure::bad_request("this cluster has no authentication"))?;
-    // Hadoop's cookie outlives the ticket.
+    // Hadoop's authentication cookie is ignored, because it outlives the Kerberos ticket.
     request.headers.remove(header::COOKIE);
     match guard.identify(&request.uri, &request.headers, &request.extensions) {
         Ok((user, _)) => open(
@@ -120,7 +121,7 @@ async fn take_role(State(access): State<Arc<Access>>, request: Request) -> Reply
     Ok(reply::json(&json!({})))
 }
 
-/// A session of the visitor's role, for their own tools. Other logins have access keys.
+/// Returns temporary credentials of the visitor's role, for their own tools. Only single sign-on needs this: other logins have access keys.
 async fn temporary_keys(State(access): State<Arc<Access>>, request: Parts) -> Reply {
     let session = access.logins.single_sign_on(&request)?;
     let keys = access.logins.of_role(&request, &session, Need::Fresh).await?;
@@ -133,7 +134,7 @@ async fn temporary_keys(State(access): State<Arc<Access>>, request: Parts) -> Re
     })))
 }
 
-/// Ends the login, and returns where the browser ends its session at the provider.
+/// Ends the login, and returns the URL at which the browser ends its session at the provider.
 async fn log_out_at_provider(State(access): State<Arc<Access>>, request: Parts) -> Reply {
     let session = access.logins.single_sign_on(&request);
     access.logins.sessions.close(sessions::token(&request.headers));
@@ -148,7 +149,7 @@ async fn log_out(State(access): State<Arc<Access>>, headers: HeaderMap) -> Statu
     StatusCode::NO_CONTENT
 }
 
-/// It proves nothing; each page does that for itself.
+/// Describes the visitor and their pages. The login is not verified here; the calls of each page do that.
 async fn me(State(access): State<Arc<Access>>, headers: HeaderMap) -> Reply {
     let (login, guard) = (access.logins.get(&headers), access.guard.as_ref());
     let (principal, access_key, role) = match login.as_deref() {

@@ -1,4 +1,4 @@
-//! Calls of the gateway's STS.
+//! The console's calls to the STS of the S3 gateway.
 
 use std::time::Duration;
 
@@ -15,22 +15,22 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const REVOKED: [&str; 4] =
     ["InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"];
 
-/// Whom an access key stands for.
+/// The user that an access key belongs to, and the key's restrictions.
 #[derive(Clone)]
 pub struct Holder {
     pub user: String,
-    /// It has an end or a narrowing policy, or its user is unproven. So it opens only the data pages.
+    /// Whether the key has an expiry or a narrowing policy, or its user could not be verified. Such a key opens only the data pages.
     pub is_restricted: bool,
-    /// In milliseconds since 1970.
+    /// When the key expires, in milliseconds since 1970.
     pub expires_ms: Option<u64>,
-    /// As it was at the login, for the pages that must open while no Ozone Manager responds.
+    /// Whether the user was an administrator at the login, for the pages that must open while no Ozone Manager responds.
     pub is_administrator: bool,
     /// When the user's sessions were last ended, in milliseconds since 1970, or 0.
     pub sessions_ended: u64,
 }
 
 impl Holder {
-    /// Whether a login still holds, whose key had the holder `first` when it began.
+    /// Whether a login that began with the holder `first` is still valid: the user is the same, and their sessions have not been ended since.
     pub fn continues(&self, first: &Self) -> bool {
         self.user == first.user && self.sessions_ended <= first.sessions_ended
     }
@@ -67,7 +67,7 @@ fn failure(status: StatusCode, error: &[u8]) -> Failure {
     Failure(own, format!("the S3 gateway returned {} {code}: {message}", status.as_u16()))
 }
 
-/// `None` if the credentials are wrong. A gateway without `GetCallerIdentity` takes the request for `ListBuckets`.
+/// Calls `GetCallerIdentity`, and returns `None` if the credentials are invalid. A gateway without that action treats the request as `ListBuckets`.
 pub async fn identify(
     gateway: &Gateway,
     credentials: &Credentials,
@@ -93,7 +93,8 @@ pub async fn identify(
     }
 }
 
-/// Fails with 403 if the gateway rejects the tokens, or the role does not trust them. With an access token, STS asks UserInfo.
+/// Calls `AssumeRoleWithWebIdentity`. Fails with 403 if the gateway rejects the tokens, or the role does not trust them. With an access
+/// token, STS also queries UserInfo.
 pub async fn assume_role(
     gateway: &Gateway,
     role: &str,

@@ -35,7 +35,7 @@ impl Writer {
         Self { bucket, disk, _journals: journals }
     }
 
-    /// Writes to full datanodes until it has to wait, and returns the megabytes that were accepted.
+    /// Writes to full datanodes until a write has to wait, and returns the megabytes that were accepted.
     async fn get_stuck(&self) -> u64 {
         self.bucket.keys.lock().reserve_left = Some(RESERVE_BYTES);
         let mut count = 0;

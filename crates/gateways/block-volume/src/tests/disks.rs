@@ -1,4 +1,4 @@
-//! One behaviour of disks each.
+//! Tests of disks, each for one behaviour.
 
 use std::time::Duration;
 
@@ -252,7 +252,7 @@ async fn a_header_that_may_not_be_read_does_not_fail_the_listing() {
     assert_eq!(disks.list().await.unwrap(), ["own", "vm"]);
 }
 
-/// How a server with its journals in this directory opens the disk.
+/// The options with which a server opens the disk if its journals are in `directory`.
 fn served_from(directory: &std::path::Path, token: crate::Token) -> OpenOptions {
     let journal = Some(JournalFile::new(directory, "id", JournalOwner::default()));
     OpenOptions { journal, token: Some(token), ..OpenOptions::default() }

@@ -1,10 +1,10 @@
-//! Keys that are lost or replaced, and the way back.
+//! Tests with keys that are lost or replaced, and of their repair.
 
 use super::*;
 use crate::store::{Condition, Put, Store};
 use crate::{Repair, RepairOptions};
 
-/// A closed disk whose blocks 0 to 2 were each flushed in a key of their own. Returns those keys.
+/// Writes the blocks 0 to 2 of a disk, each flushed to a key of its own, and closes the disk. Returns the keys with data.
 async fn written(bucket: &Arc<Bucket>, disk: &str, fill: u8) -> Vec<String> {
     let (_, opened) = open(bucket, disk).await;
     for index in 0..3 {

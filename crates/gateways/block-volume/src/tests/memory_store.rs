@@ -29,9 +29,9 @@ pub struct Key {
 #[derive(Default)]
 pub struct Keys {
     pub objects: BTreeMap<String, Key>,
-    /// In bytes and in names. The reserve has no limit.
+    /// The quota in bytes and in names. Puts that may use the reserve are not limited.
     pub quota: Option<(u64, usize)>,
-    /// The datanodes are full, and have so many bytes of their [`RESERVE_BYTES`] left.
+    /// If set, the datanodes are full, and have this many bytes of their [`RESERVE_BYTES`] left.
     pub reserve_left: Option<u64>,
     pub peak_bytes: u64,
     /// Puts of keys whose name contains this text never return.
@@ -73,7 +73,7 @@ impl Bucket {
         found.map(|(name, object)| (name.clone(), object.data.len() as u64)).collect()
     }
 
-    /// Destroys their data, as the loss of a container does. The OM still has the keys.
+    /// Destroys the data of a disk's checkpoints, as the loss of a container does. The OM still has the keys.
     pub fn corrupt_checkpoints(&self, disk: &str) {
         for (name, key) in &mut self.keys.lock().objects {
             if name.contains(&format!("/{disk}/")) && name.contains("/checkpoints/") {
@@ -160,7 +160,7 @@ impl Process {
         let _ = self.is_paused.subscribe().wait_for(|is_paused| !is_paused).await;
     }
 
-    /// A request takes effect even if its caller is gone by then.
+    /// Runs a request with random latency and failures. It takes effect even if its caller is gone by then.
     async fn request<T: Send + 'static>(
         &self,
         effect: impl FnOnce(&mut Keys) -> Result<T> + Send + 'static,
@@ -277,7 +277,7 @@ impl Store for Process {
         .await
     }
 
-    /// As Java's OM, it ignores the condition.
+    /// Ignores the condition, as Java's OM does.
     async fn delete_garbage(&self, names: Vec<String>, _: GarbageCondition) -> Result<()> {
         self.delete(names).await
     }

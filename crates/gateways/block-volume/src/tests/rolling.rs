@@ -15,7 +15,7 @@ const SEED: u64 = 1;
 /// For each block, the round that has written it.
 type Content = Vec<u8>;
 
-/// What a guest writes in each round: so many blocks from the start, as for the log of a database, and so many anywhere.
+/// The blocks that a guest writes in each round: `hot` ones from the start, as for the log of a database, and `scattered` ones anywhere.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     hot: usize,
@@ -95,7 +95,7 @@ impl Guest {
         100 * stored / ((0..self.content.len()).map(versions).sum::<u64>() * BLOCK)
     }
 
-    /// The diff between two of the kept snapshots has the blocks that differ, and no others.
+    /// Checks that the diff between two of the kept snapshots has the blocks that differ, and no others.
     async fn check_diff(&self, from: usize, to: usize) {
         let [(from, old), (to, new)] = [&self.kept[from], &self.kept[to]];
         let [from, to] = [from, to].map(|it| name(it).snapshot.unwrap());
@@ -149,7 +149,7 @@ const LOADS: [Load; 6] = [
     Load { hot: 0, scattered: 800 },
 ];
 
-/// The most that [`Guest::percent`] is after a round.
+/// The highest [`Guest::percent`] after any round.
 async fn peak_percent(load: Load, snapshots: usize) -> u64 {
     let (mut guest, mut peak) = (Guest::new(SIZE).await, 0);
     guest.snapshot(1).await;
@@ -182,7 +182,7 @@ async fn snapshots_that_stay_are_not_copied_again_and_again() {
     }
 }
 
-/// How long a guest takes to overwrite its disk many times, which it has to wait for compaction for.
+/// Measures how long a guest takes to overwrite its disk many times, during which it has to wait for compaction.
 async fn overwrite_time(snapshots: u8) -> Duration {
     let mut guest = Guest::new(SIZE).await;
     for round in 0..snapshots {

@@ -21,7 +21,7 @@ const SEEDS: u64 = 200;
 const STEPS: usize = 100;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const READERS_MAX: usize = 4;
-/// Files repeat so many random bytes. It is prime, so that a shift by chunks or blocks shows.
+/// The length of the random pattern that files repeat. It is prime, so that a shift by chunks or blocks shows.
 const PATTERN_BYTES: usize = 61;
 /// The default of `ozone.client.read.retry.interval`.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ enum Reason {
     Intact,
     /// Nothing but a conversion has changed the file.
     Converted,
-    /// The file at the path was truncated behind the range, so the client may have to locate it again.
+    /// The file at the path was truncated after the range, so the client may have to locate it again.
     Truncated,
 }
 
@@ -72,7 +72,7 @@ impl Reader {
         })
     }
 
-    /// For a read of `block` up to the position `end`.
+    /// Why a read of `block` up to the position `end` must succeed; `None` if it may fail.
     fn reason(&self, world: &World, block: &Range<usize>, end: usize) -> Option<Reason> {
         // A failure in any block makes a gateway change to the converted ones.
         let mut stored = self.file.extents.iter().filter_map(|(id, _)| world.blocks.get(id));
@@ -109,7 +109,7 @@ impl Run {
     fn change(&mut self) {
         let (mut world, rng) = (self.cluster.lock(), &mut self.rng);
         let [name, other] = [(); 2].map(|()| *NAMES.choose(rng).unwrap());
-        // Few lengths, so that different files often have the same.
+        // There are few lengths, so that different files often have the same one.
         let length = *[700, BLOCK_BYTES, 70_000].choose(rng).unwrap();
         let mut pattern = [0; PATTERN_BYTES];
         rng.fill(&mut pattern[..]);

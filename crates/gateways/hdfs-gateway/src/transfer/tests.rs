@@ -25,13 +25,13 @@ pub(super) async fn open(gateway: &Shared, name: &str) -> Vec<BlockHeader> {
     located.blocks.into_iter().map(header).collect()
 }
 
-/// The ends of the client and the gateway. The pipe holds a whole response.
+/// Returns the client's and the gateway's end of a connection. The pipe holds a whole response.
 fn connect() -> (DuplexStream, Socket) {
     let (client, gateway) = tokio::io::duplex(2 * BLOCK_BYTES);
     (client, BufReader::new(Either::Right(gateway)))
 }
 
-/// What arrives of a range of a block, and the outcome.
+/// Reads a range of a block. Returns the bytes that have arrived, and the gateway's result.
 pub(super) async fn read_block(
     gateway: &Shared,
     block: &BlockHeader,

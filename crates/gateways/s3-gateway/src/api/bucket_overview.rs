@@ -17,15 +17,16 @@ use crate::http::context::RequestContext;
 use crate::http::query;
 use crate::service::Service;
 
-/// Makes `ListBuckets` include shared buckets. An access key with a policy then gets the buckets that its policy opens, and needs no
-/// Allow for the listing itself.
+/// The parameter that makes `ListBuckets` include shared buckets. An access key with a policy then gets the buckets that its policy opens,
+/// and needs no Allow for the listing itself.
 pub const SHARED: &str = "x-ozonide-shared";
-/// Makes `HeadBucket` return the size and the quota.
+/// The parameter that makes `HeadBucket` return the size and the quota.
 pub const USAGE: &str = "x-ozonide-usage";
-/// Makes `ListObjectsV2` report what its listing does not show. A user who may list only a folder is denied `HeadBucket`.
+/// The parameter that makes `ListObjectsV2` report whether the bucket has directories and modes.
+/// `HeadBucket` cannot serve for that, because a user who may list only a folder is denied it.
 const SEMANTICS: &str = "x-ozonide-semantics";
 const LOOKUPS_AT_ONCE: usize = 16;
-/// A policy's further prefixes are not tried.
+/// The most prefixes of a policy that are tried.
 const PREFIXES_MAX: usize = 64;
 /// No bucket has this name, so only a wildcard matches it.
 const NO_BUCKET: &str = "?";
@@ -67,7 +68,7 @@ impl Service {
         for (bucket, verdict) in buckets.into_iter().zip(verdicts) {
             match verdict {
                 Ok(is_usable) => usable.extend(is_usable.then_some(bucket)),
-                // It was deleted meanwhile, or is a link without a source.
+                // The bucket was deleted meanwhile, or is a link without a source.
                 Err(error) if is_absent(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -117,7 +118,7 @@ impl Service {
                 && Box::pin(client.list_keys(bucket, "", None, 1)).await.is_ok())
     }
 
-    /// If the request asks for it, a header that says whether the bucket has `directories`, and enforces their `modes`.
+    /// Returns a header that says whether the bucket has `directories`, and enforces their `modes`, if the request asks for it.
     pub(super) async fn semantics_headers<T: Sync>(
         &self,
         request: &S3Request<T>,

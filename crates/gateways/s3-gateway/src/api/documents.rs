@@ -1,4 +1,4 @@
-//! Validates bucket settings for `ozone admin apply`, which stores them without a gateway, with the code of the S3 operations.
+//! Validates bucket settings with the code of the S3 operations, for `ozone admin apply`, which stores them without a gateway.
 
 use std::pin::Pin;
 

@@ -1,4 +1,4 @@
-//! Tells the web console which folders of a bucket the caller may list, beyond S3's API.
+//! An extension of S3's API for the web console: lists the folders of a bucket that the caller may list.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,9 @@ use crate::http::context::RequestContext;
 use crate::http::query;
 use crate::service::Service;
 
-/// Its value is a bucket. `ListBuckets` then returns `BUCKET/PREFIX` for each folder, with the prefix percent-encoded.
+/// The parameter of `ListBuckets` that names a bucket. The response then has `BUCKET/PREFIX` for each folder, with the prefix percent-encoded.
 const FOLDERS: &str = "x-ozonide-folders";
-/// Further prefixes of the caller's policies are not tried.
+/// The most prefixes from policies that are tried.
 const PREFIXES_MAX: usize = 1000;
 
 /// The bucket whose folders a `ListBuckets` asks for.

@@ -1,4 +1,4 @@
-//! Whom a verified access key stands for, and the policies that come with it.
+//! The identity behind a verified access key, and the policies that come with it.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub struct Credential {
     pub expires: Option<u64>,
     /// Whether the request was signed with temporary credentials.
     pub is_session: bool,
-    /// When those were issued, if their token says so.
+    /// When the temporary credentials were issued, if their token records it.
     issued: Option<DateTime<Utc>>,
     /// Whether the user may do everything with the buckets of their tenant.
     pub is_tenant_admin: bool,
@@ -46,7 +46,7 @@ pub struct AssumedRole {
     keys: Context,
 }
 
-/// A policy that cannot be parsed may deny anything.
+/// Parses a policy of the caller. A failure denies the request, because the policy might contain any Deny.
 fn parse(what: &str, text: &str) -> S3Result<Policy> {
     let failed = |error| {
         S3Error::with_message(S3ErrorCode::AccessDenied, format!("failed to parse {what}: {error}"))
@@ -55,7 +55,7 @@ fn parse(what: &str, text: &str) -> S3Result<Policy> {
 }
 
 impl Credential {
-    /// The key of a user's own name. `policies` are names and documents.
+    /// The credential of the access key whose id is the user's name. `policies` are pairs of a name and a document.
     pub fn of_user<'a>(
         user: &str,
         policies: impl Iterator<Item = (&'a String, &'a String)>,
@@ -70,7 +70,7 @@ impl Credential {
         })
     }
 
-    /// Another key of the same user.
+    /// The credential of another access key of the same user.
     pub fn with_key(self, key: &AccessKey) -> S3Result<Self> {
         let key_policy = key
             .policy
@@ -130,7 +130,7 @@ impl Credential {
         })
     }
 
-    /// Whether it has an end or a narrowing policy, and so must not create credentials without them.
+    /// Whether the credential has an expiry or a narrowing policy, and so must not create credentials without them.
     pub fn is_restricted(&self) -> bool {
         self.expires.is_some() || self.key_policy.is_some()
     }

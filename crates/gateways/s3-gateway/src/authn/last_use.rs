@@ -1,5 +1,5 @@
-//! Reports to the OM when access keys are used. A report is an entry of the Raft log, so a gateway sends one for each key and hour, and
-//! no request waits for it.
+//! Reports to the OM when access keys are used. Each report is an entry of the Raft log, so a gateway sends at most one per key and hour.
+//! No request waits for a report.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// A key beyond it displaces another, which is then reported early.
+/// The most keys that are tracked. A further key displaces another, which is then reported early.
 const KEYS_MAX: usize = 100_000;
-/// While that many are pending, a key is reported with one of its later requests.
+/// The most reports in flight. At this limit, a key is reported with one of its later requests.
 const PENDING_REPORTS_MAX: usize = 64;
 
 pub(super) struct LastUses {

@@ -23,9 +23,9 @@ pub const SECONDS: std::ops::RangeInclusive<i64> = 900..=129_600;
 const HEADER: &str = "x-amz-security-token";
 /// The largest session, as JSON.
 pub const SESSION_BYTES_MAX: usize = 24 << 10;
-/// A longer token is compressed, because proxies such as nginx accept 8 KB in a header or a URL. Earlier releases read only the others.
+/// A longer token is compressed, because proxies such as nginx accept only 8 KB in a header or a URL. Earlier releases read only uncompressed tokens.
 const PLAIN_TOKEN_BYTES_MAX: usize = 6 << 10;
-/// Begins a compressed token, and no other, because it is no letter of Base64.
+/// The prefix of a compressed token. No other token begins so, because Base64 has no dot.
 const COMPRESSED: &str = "z.";
 /// The claims that every release has kept in a session.
 pub const RELEASED_CLAIMS: [&str; 7] =
@@ -37,7 +37,7 @@ pub const WITHHELD: &str = "_withheld";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Session {
-    /// The access key that comes with the token. Without a role, it is the key that has asked for the session.
+    /// The access key that comes with the token. Without a role, it is the key that has requested the session.
     pub user: String,
     /// The expiry time, in seconds since 1970.
     pub until: i64,
@@ -49,12 +49,12 @@ pub struct Session {
     pub policy_names: Vec<String>,
     /// Makes each session's token and secret unique; see [`Session::new_number`].
     pub number: String,
-    /// Gateways of earlier releases reject a token with this field.
+    /// The role of the session, if it has one. Gateways of earlier releases reject a token with this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleSession>,
 }
 
-/// Something that a role's session depends on.
+/// A key, role or provider that a role's session depends on.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Source {
@@ -68,7 +68,7 @@ pub enum Source {
 #[serde(deny_unknown_fields)]
 pub struct RoleSession {
     pub name: String,
-    /// `RoleSessionName`.
+    /// The `RoleSessionName`.
     pub session: String,
     /// What assumed the role, what assumed that, and so on. The last is a key or a provider.
     pub sources: Vec<Source>,
@@ -84,7 +84,7 @@ pub struct RoleSession {
     /// The named policies that the provider's policy claim has added. Earlier releases reject a token with this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policy_names: Vec<String>,
-    /// The claim that has named them, if there are any.
+    /// The claim that has named these policies, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_claim: Option<String>,
 }
@@ -106,7 +106,7 @@ impl RoleSession {
         if let Some(Source::Provider(name)) = self.sources.last() { Some(name) } else { None }
     }
 
-    /// The claims whose values are unknown. A session from an earlier release, which lacks `iss`, has not kept all.
+    /// The claims whose values are unknown. A session from an earlier release, which lacks `iss`, has kept only [`RELEASED_CLAIMS`].
     pub fn unknown_claims(&self) -> Vec<String> {
         if let Some(withheld) = self.claims.get(WITHHELD) {
             return withheld.clone();
@@ -135,12 +135,13 @@ fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
 }
 
 impl Session {
-    /// The time of issue in seconds since 1970, and a random value. Earlier releases would reject a field for the time.
+    /// Returns a session number: the time of issue in seconds since 1970, and a random value.
+    /// The time is part of the number because earlier releases would reject a separate field.
     pub fn new_number(now: i64) -> String {
         format!("{now}-{}", uuid::Uuid::new_v4().simple())
     }
 
-    /// When it was issued; `None` if an earlier release did that.
+    /// When the session was issued; `None` if an earlier release has issued it.
     pub fn issued(&self) -> Option<DateTime<Utc>> {
         DateTime::from_timestamp(self.number.split_once('-')?.0.parse().ok()?, 0)
     }
@@ -227,7 +228,7 @@ mod tests {
             role: None,
         };
         let token = session.to_token();
-        // As every release writes and reads it.
+        // Every release writes and reads this form.
         assert_eq!(token, URL_SAFE_NO_PAD.encode(r#"{"user":"alice","until":2000,"number":"7"}"#));
         assert_eq!(Session::read(&token, "alice", now).unwrap(), session);
         let code = |token: &str, user: &str, now: i64| {

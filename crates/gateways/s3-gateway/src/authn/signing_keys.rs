@@ -51,7 +51,7 @@ pub struct Keys {
     /// When the OM last rejected a signing request as an unknown command, which shows that it is a
     /// Java OM.
     javas: Mutex<Option<Instant>>,
-    /// Each with the end of its validity.
+    /// The cached signing keys, each with the end of its validity.
     known: Cache<(String, Scope), (Instant, SigningKey, Credential)>,
     uses: LastUses,
 }
@@ -80,7 +80,7 @@ impl Keys {
         Self { client, javas: Mutex::default(), known: Cache::new(KEPT_MAX), uses }
     }
 
-    /// Has a long-term access key sign.
+    /// Asks the OM to sign with a long-term access key.
     async fn sign_with_key(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, Credential)> {
         let Response { signature, keys, users, policies, .. } = match self
             .sign(vec![Source::Key(id.to_owned())], None, what.clone())
@@ -102,7 +102,7 @@ impl Keys {
         Ok((signature.to_vec(), credential))
     }
 
-    /// Those OMs know only the keys with users' names.
+    /// Signs at an OM without support for further access keys, which knows only the keys whose id is a user name.
     async fn sign_at_older_om(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, Credential)> {
         match self.client.s3_identity(id, what).await {
             Ok((signature, user)) => Ok((
@@ -118,7 +118,8 @@ impl Keys {
         }
     }
 
-    /// The OM can end the sessions of the person behind `session`, and returns its named policies.
+    /// Asks the OM to sign with the secrets of `sources`. With a `session`, the OM also gets its origin, whose sessions it can end, and
+    /// returns its named policies.
     async fn sign(
         &self,
         sources: Vec<Source>,
@@ -138,10 +139,10 @@ impl Keys {
         Identities(&self.client).query(Subject::Signing(signing)).await
     }
 
-    /// Those of the names that are named policies.
+    /// Returns those of `names` that exist as named policies.
     ///
     /// # Errors
-    /// There are too many, the role was deleted, or the OM request failed.
+    /// There are too many names, the role was deleted, or the OM request failed.
     pub async fn existing_policies(&self, role: &str, names: Vec<String>) -> S3Result<Vec<String>> {
         let session =
             RoleSession { name: role.to_owned(), policy_names: names, ..RoleSession::default() };
@@ -160,7 +161,8 @@ impl Keys {
         Ok(found.map_err(unknown_key)?.users.first().map_or(0, |it| it.sessions_ended))
     }
 
-    /// The named policies that narrow a session, as they are now. A session ends with one of them, which may have had a Deny.
+    /// Returns the current documents of the named policies that narrow a session. The session ends when one of them is deleted, because it
+    /// may have had a Deny.
     async fn narrowing_policies(&self, session: &Session) -> S3Result<Vec<Entry>> {
         let mut all = Vec::new();
         for name in &session.policy_names {
@@ -327,7 +329,8 @@ fn invalid_token(text: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidToken, text)
 }
 
-/// A session with policies by claim ends with one of them, and when its provider no longer grants them by that claim to its role.
+/// Checks the policies that a session has got from a claim. The session ends when one of them is deleted, or when its provider no longer
+/// grants them by that claim to its role.
 fn check_claimed_policies(session: &RoleSession, found: &Response) -> S3Result<()> {
     let is_granted = found.providers.first().is_some_and(|provider| {
         provider.policy_claim == session.policy_claim

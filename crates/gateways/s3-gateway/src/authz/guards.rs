@@ -1,4 +1,4 @@
-//! What the cluster's guards make of this gateway. Each request refreshes them before anything else.
+//! How the cluster's guards configure this gateway. Each request refreshes them before anything else.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::http::errors;
 use crate::service::Service;
 
 impl Service {
-    /// Fails if the guards cannot be learned, because the gateway must then serve nothing.
+    /// Refreshes the guards. Fails if they cannot be read, because the gateway must then serve nothing.
     pub(crate) async fn refresh_guards(&self) -> S3Result<()> {
         self.guards.current().await.map(drop).map_err(errors::of)
     }

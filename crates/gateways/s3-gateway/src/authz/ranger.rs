@@ -16,24 +16,26 @@ use crate::invocation::RequestHead;
 use crate::resource::Resource;
 use crate::service::Service;
 
-/// The user that Ranger is asked about for an anonymous request.
+/// The user whose Ranger policies apply to an anonymous request.
 const ANONYMOUS: &str = "anonymous";
 
 impl Requester {
-    /// Whom Ranger is asked about.
+    /// The user whose Ranger policies apply to this requester.
     pub(super) fn in_ranger(&self) -> Caller {
         self.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
     }
 }
 
 impl Service {
-    /// The user as whom a request that S3 has granted runs: its `grantor`, unless that would pass a deny of Ranger.
+    /// The user that a request runs as once S3 has granted it. That is its `grantor`, except with Ranger, where it would bypass a deny for
+    /// the requester.
     pub(crate) fn acting_for(&self, requester: &Requester, grantor: Caller) -> Caller {
         if self.guards.uses_ranger() { requester.in_ranger() } else { grantor }
     }
 
-    /// Java's gateway looks up the volume, the bucket, a directory or an ACL for some operations that need no such request here. Policies are written
-    /// against that, so a user who may not read them is denied these operations here too.
+    /// Makes the lookups of the volume, the bucket, a directory or an ACL that Java's gateway makes for some operations, although this
+    /// gateway does not need them. Ranger policies are written against Java's behaviour, so a user who may not read these objects is denied
+    /// here too.
     pub(super) async fn look_up_as_java(
         &self,
         operation: Operation,
@@ -69,7 +71,7 @@ impl Service {
     }
 }
 
-/// S3's ACLs and policies are stored as properties, which READ alone would show.
+/// Checks the permission to read an ACL. S3's ACLs and policies are stored as properties, which READ alone would show.
 async fn read_acl(
     client: &OzoneClient,
     volume: &str,
@@ -80,14 +82,14 @@ async fn read_acl(
         key => (ObjectType::Key, format!("/{volume}/{bucket}/{key}")),
     };
     let error = client.acls(&AclObject { kind, store: StoreType::Ozone, path }).await.err();
-    // The handler reports a missing key, which may still have versions.
+    // A missing key is not an error here: it may still have versions, and the handler reports it.
     error
         .filter(|it| it.status().is_none_or(|it| it == Status::PermissionDenied))
         .map_or(Ok(()), Err)
 }
 
-/// Java's gateway lists with `ListStatus`, which needs READ: on the prefix in a bucket with directories, and on the directory of the
-/// listed keys if the delimiter is `/`.
+/// Checks the permissions of a listing in Java's gateway. That lists with `ListStatus`, which needs READ on the prefix in a bucket with
+/// directories, and on the directory of the listed keys if the delimiter is `/`.
 async fn read_listed_directory(
     client: &OzoneClient,
     volume: &str,
@@ -99,7 +101,7 @@ async fn read_listed_directory(
     if prefix.is_empty() {
         return Ok(());
     }
-    // A directory is seldom a key, and the listing itself reports other errors.
+    // Only a denial counts: a directory is seldom a key, and the listing itself reports other errors.
     let denial = async |key: &str| {
         let error = client.stored_key(volume, bucket, key, false).await.err();
         error.filter(|error| error.status() == Some(Status::PermissionDenied))

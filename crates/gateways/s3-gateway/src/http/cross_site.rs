@@ -1,4 +1,4 @@
-//! Keeps other web sites from a gateway whose only protection is that it listens on loopback.
+//! Blocks the requests of other web sites to a gateway whose only protection is that it listens on loopback.
 
 use chrono::Utc;
 use http::Method;
@@ -29,7 +29,7 @@ pub async fn check(
     {
         return Err(S3Error::with_message(denied, text));
     }
-    // Developers try their upload forms on another port of the same machine.
+    // Pages on loopback are allowed, because developers try their upload forms on another port of the same machine.
     if let Some(host) = hosts.foreign_poster(parts).filter(|host| !cross_site::is_loopback(host))
         && !Box::pin(cors.allows(parts, adapter)).await
     {
@@ -49,8 +49,8 @@ fn is_in_domain(settings: &Settings, parts: &Parts) -> bool {
     })
 }
 
-/// A proxy must forward the `Host` that was signed, and need not add a header. A signature that is not verified proves nothing,
-/// so what excludes a foreign page is that the peer is no browser.
+/// Whether a request with a foreign `Host` comes from an S3 client or its proxy. A proxy must forward the `Host` that was signed, and need
+/// not add a header. An unverified signature proves nothing, so what excludes a foreign page is that the peer is not a browser.
 fn is_from_client_or_proxy(settings: &Settings, parts: &Parts) -> bool {
     !cross_site::may_be_browser(&parts.headers)
         && (matches!(signature::of(parts, None, Utc::now()), Ok(Some(_)))

@@ -5,16 +5,16 @@ use std::time::Duration;
 use ozone_gateway::{BudgetSetting, MemoryBudget};
 use ozone_metrics::Records;
 
-/// The budget for documents holds the largest one.
+/// The smallest budget for documents, which must hold the largest document.
 const DOCUMENTS_BYTES_MIN: u64 = 8 << 20;
 /// How long a new transfer waits for memory before it is throttled with `SlowDown`, which SDKs retry later.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct Budgets {
-    /// For object data.
+    /// The budget for object data.
     pub data: MemoryBudget,
-    /// For buffered XML and JSON bodies and form fields, which need no authentication.
+    /// The budget for buffered XML and JSON bodies and form fields, which clients can send without authentication.
     pub documents: MemoryBudget,
     /// The data that can wait for each hash function, in addition to the budgets.
     pub hash_backlog_bytes: u64,

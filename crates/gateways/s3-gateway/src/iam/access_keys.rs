@@ -24,7 +24,7 @@ fn fields(key: &AccessKey) -> String {
     usual.into_iter().chain(own.into_iter().flatten()).collect()
 }
 
-/// Only the time is recorded, so the service and the region are those of AWS for an unused key.
+/// Serves `GetAccessKeyLastUsed`. Only the time is recorded, so the service and the region are `N/A`, as at AWS for an unused key.
 async fn last_used(call: &Call<'_>) -> S3Result<String> {
     let id = call.parameters.required("AccessKeyId")?;
     let user = match call.own().key(id).await {

@@ -1,4 +1,4 @@
-//! What policies see of a verified token: its claims as condition keys, and its session tags.
+//! The parts of a verified token that policies see: its claims as condition keys, and its session tags.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use s3_policy::{SESSION_CLAIMS, fits};
 
 use crate::authn::sessions::{RELEASED_CLAIMS, WITHHELD};
 
-/// The claim with the tags of the session, and the prefix of the claims of providers that cannot nest them.
+/// The claim with the tags of the session. [`FLAT_TAG`] is the prefix of the claims of providers that cannot nest them.
 const TAGS: &str = "https://aws.amazon.com/tags";
 const FLAT_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
 const TRANSITIVE: &str = "transitive_tag_keys";
 
-/// The claims of a token, by their names in lower case, because a condition key ignores the case.
+/// The claims of a token by their names in lower case, because condition keys are case-insensitive.
 pub(super) struct ClaimKeys {
     pub values: BTreeMap<String, Vec<String>>,
-    /// Patterns of the names of those whose values are withheld, ambiguous or no texts.
+    /// Patterns for the names of the claims whose values are withheld, ambiguous or not strings.
     pub unknown: Vec<String>,
 }
 
@@ -41,9 +41,9 @@ impl ClaimKeys {
         Self { values, unknown: unknown.iter().map(|it| it.to_lowercase()).collect() }
     }
 
-    /// Marks claims that the client knows of but cannot prove. That only takes permissions away, so any client may.
+    /// Marks claims as unknown that the client knows of but cannot prove. That only takes permissions away, so any client may do it.
     pub fn withhold_absent(&mut self, names: &[String]) {
-        // A pattern could hide a claim that the token has.
+        // Names with wildcards are ignored, because a pattern could hide a claim that the token has.
         let names = names.iter().filter(|it| !it.contains(['*', '?'])).map(|it| it.to_lowercase());
         self.unknown.extend(names.filter(|name| !self.values.contains_key(name)));
     }
@@ -75,7 +75,7 @@ pub(super) fn transitive_keys(claims: &Claims) -> Vec<String> {
 }
 
 pub(super) fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, String> {
-    // A session without its tags would pass the Deny statements on them.
+    // Unreadable tags are an error, because a session without its tags would evade the Deny statements on them.
     let is_readable = |claim: &serde_json::Value| {
         claim.is_null()
             || claim.is_object()
@@ -107,8 +107,9 @@ pub(super) fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, 
     Ok(tags)
 }
 
-/// As at AWS, the key `aud` is the client that got the token, and only `oaud` is the audience, which that client may have chosen.
-/// Policies from Ceph test the audience as `app_id`, so that key has it too, unless the client is a foreign one.
+/// Returns the condition keys for the audience. As at AWS, `aud` is the client that got the token, and only `oaud` is the audience, which
+/// that client may have chosen. Policies from Ceph test the audience as `app_id`, so that key has it too, unless the client is a foreign
+/// one.
 fn audience_keys(claims: &Claims, provider: &Provider) -> [(String, Vec<String>); 3] {
     let (clients, audiences, own) = (claims.clients(), claims.audiences(), &provider.client_ids);
     let is_own = own.is_empty() || clients.iter().any(|client| own.contains(client));

@@ -20,7 +20,7 @@ use crate::resource::Resource;
 /// policies of a user.
 const BYTES_MAX: usize = 256 << 10;
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
-/// What the audit log shows. None is a secret.
+/// The parameters that the audit log shows. None of them is a secret.
 const AUDITED: [&str; 11] = [
     "UserName",
     "GroupName",
@@ -114,7 +114,7 @@ impl Parameters {
         self.get(name).map(parse).transpose()
     }
 
-    /// It is false if it is absent.
+    /// A boolean parameter, which is false if it is absent.
     pub(super) fn flag(&self, name: &str) -> S3Result<bool> {
         match self.get(name) {
             Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
@@ -125,7 +125,7 @@ impl Parameters {
         }
     }
 
-    /// Whether `PathPrefix` selects a path. An empty one is the root.
+    /// Whether `PathPrefix` selects a path. An empty path is the root.
     pub(super) fn selects(&self, path: &str) -> bool {
         self.get("PathPrefix").is_none_or(|prefix| prefix == "/" || path.starts_with(prefix))
     }
@@ -165,7 +165,7 @@ impl Parameters {
         Ok(tags)
     }
 
-    /// Rejects a restriction that is not supported, which a client would take for enforced.
+    /// Rejects a parameter for a restriction that is not supported. If it were ignored, the client would believe that it is enforced.
     pub(super) fn reject(&self, name: &str, advice: &str) -> S3Result<()> {
         match self.0.iter().any(|(given, value)| given.starts_with(name) && !value.is_empty()) {
             true => Err(invalid(format!("{name} is not supported: {advice}"))),
@@ -184,7 +184,7 @@ impl Parameters {
             + &end)
     }
 
-    /// The members of that page, and the XML that says where it ends.
+    /// Returns the members of the page that `Marker` and `MaxItems` select, and the XML that says where it ends.
     pub(super) fn select_page<T>(
         &self,
         members: impl IntoIterator<Item = (String, T)>,

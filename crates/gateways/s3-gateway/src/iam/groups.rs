@@ -112,7 +112,7 @@ async fn get(call: &Call<'_>) -> S3Result<String> {
     let (group, _) = authorized(call).await?;
     let all = call.own().users().await.map_err(failed)?;
     let mut all: BTreeMap<_, _> = all.into_iter().map(|user| (user.name.clone(), user)).collect();
-    // A member whose secret was revoked is no user, but stays in the group.
+    // A member whose secret was revoked is not listed as a user, but stays in the group.
     let members = group.members.iter().map(|name| {
         let user =
             all.remove(name).unwrap_or_else(|| User { name: name.clone(), ..User::default() });

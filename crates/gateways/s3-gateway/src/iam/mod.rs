@@ -6,7 +6,7 @@
 //!  a policy allows it                 it runs as the gateway
 //!  otherwise                          it runs as the caller, and the OM demands an administrator
 //! ```
-//! A credential with an end or a narrowing policy changes no users, groups, policies, keys, roles or providers.
+//! A credential with an expiry or a narrowing policy cannot change users, groups, policies, keys, roles or providers.
 
 mod access_keys;
 mod attachments;
@@ -43,7 +43,7 @@ use crate::service::Service;
 /// The XML of a result; `None` for an action that another module serves.
 type Answer = S3Result<Option<String>>;
 
-/// What the actions keep between requests.
+/// The state that the actions keep between requests.
 #[derive(Default)]
 pub struct Iam {
     issuers: web_identity::Issuers,
@@ -117,7 +117,7 @@ impl Call<'_> {
         self.parameters.action()
     }
 
-    /// For lookups that the authorization needs.
+    /// The identities as the gateway's own user sees them, for lookups that the authorization needs.
     fn own(&self) -> Identities<'_> {
         Identities(self.service.own_client())
     }
@@ -126,7 +126,7 @@ impl Call<'_> {
         AccessRequest { action, resource, caller: Some(&self.user), context: &self.context }
     }
 
-    /// The client with which to perform the action on `resource`. `is_own` says that it needs no Allow.
+    /// Authorizes the action on `resource`, and returns the client with which to perform it. `is_own` means that it needs no Allow.
     fn authorize(&self, resource: &str, is_own: bool) -> S3Result<OzoneClient> {
         let action = format!("iam:{}", self.action());
         match self.credential.principal(Some(&self.user)).verdict(&self.question(&action, resource))

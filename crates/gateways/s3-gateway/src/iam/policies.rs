@@ -1,4 +1,4 @@
-//! IAM's actions on named policies, which it calls managed ones, and on their versions.
+//! IAM's actions on named policies, which IAM calls managed policies, and on their versions.
 
 use om_proto::identity::{Action, NamedPolicy, PolicyChange, PolicyVersion};
 use ozone_client::OzoneClient;
@@ -32,7 +32,7 @@ fn version_number(call: &Call<'_>) -> S3Result<u32> {
     number.ok_or_else(|| invalid(format!("VersionId must be v and a number, got {}", excerpt(id))))
 }
 
-/// `PolicyDocument`, as it is stored. Whether it fits a holder is up to the OM.
+/// Returns `PolicyDocument` in its stored form. It may be valid for users or for roles; the OM checks whether it fits a holder.
 fn stated_document(call: &Call<'_>) -> S3Result<String> {
     let text = call.parameters.required("PolicyDocument")?;
     validate_user_policy(text).or_else(|_| validate_role_policy(text)).map_err(malformed)
@@ -149,7 +149,7 @@ async fn list(call: &Call<'_>) -> S3Result<String> {
     parameters.page("Policies", all.iter().map(|it| (it.name.clone(), fields(it))))
 }
 
-/// No policy is used as a permissions boundary.
+/// Whether the request asks only for permissions boundaries. No policy is used as one, so the result is then empty.
 fn asks_for_boundaries(call: &Call<'_>) -> bool {
     call.parameters.get("PolicyUsageFilter") == Some("PermissionsBoundary")
 }

@@ -83,7 +83,7 @@ pub(super) async fn answer(call: &Call<'_>) -> Answer {
             call.change(&client, Action::UpdateRole(change)).await?;
             element("Role", &fields(&Role { description, ..role }))
         }
-        // Terraform asks for these.
+        // There are no instance profiles, but Terraform lists them.
         "ListInstanceProfilesForRole" => {
             authorized(call).await.and_then(|_| parameters.page("InstanceProfiles", []))?
         }

@@ -1,4 +1,4 @@
-//! `AssumeRole`, `GetSessionToken` and `GetCallerIdentity`, and what a web identity shares with them.
+//! The STS actions `AssumeRole`, `GetSessionToken` and `GetCallerIdentity`, and the code that `AssumeRoleWithWebIdentity` shares with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,18 +20,18 @@ use crate::http::context::RequestContext;
 use crate::service::Service;
 
 const SECONDS_DEFAULT: i64 = 3600;
-/// As at AWS.
+/// The most members of `PolicyArns`, as at AWS.
 const POLICY_ARNS_MAX: usize = 10;
-/// It is sent in a header of every request.
+/// The largest session token. Clients send it in a header of every request.
 const TOKEN_BYTES_MAX: usize = 12 << 10;
 /// The most roles that can assume one another in a row.
 const CHAIN_MAX: usize = 3;
-/// The words of an ARN that hint at a role only at its end.
+/// The words that are part of an ARN's syntax. They are taken for the name of a role only at the end of the ARN.
 const ARN_SYNTAX: [&str; 5] = ["arn", "aws", "minio", "iam", "role"];
-/// Each other word of a made-up ARN takes a request to the OM.
+/// The most words of a made-up ARN that are checked. Each takes a request to the OM.
 const ARN_WORDS_MAX: usize = 16;
 
-/// A user with the key of their own name counts as an account, as clients of earlier releases have seen it.
+/// Serves `GetCallerIdentity`. A user who signs with the key of their own name is reported as an account, as in earlier releases.
 pub(super) fn caller_identity(request: &RequestContext) -> S3Result<String> {
     let user = &*request
         .caller
@@ -48,7 +48,7 @@ pub(super) fn caller_identity(request: &RequestContext) -> S3Result<String> {
         (None, Some(path)) => (users::arn(path, user), user.to_owned(), ""),
         (None, None) => (format!("arn:aws:iam::{user}:root"), user.to_owned(), user),
     };
-    // For the console, which shows when a login ends, and offers only what it can do.
+    // These elements are extensions for the console, which shows when a login ends, and offers only what the login may do.
     let expiration = credential.expires.map(|it| time("Expiration", it)).unwrap_or_default();
     let restricted =
         if credential.is_restricted() { text("IsRestricted", "true") } else { String::new() };
@@ -66,7 +66,7 @@ pub(super) fn caller_identity(request: &RequestContext) -> S3Result<String> {
 
 /// The names of the named policies in `PolicyArns`. The account and the path of an ARN are ignored.
 fn policy_names(parameters: &Parameters) -> S3Result<Vec<String>> {
-    // A member that is not understood would leave the session with all permissions.
+    // A malformed member is an error: ignoring it would leave the session with all permissions.
     let arns = parameters.list("PolicyArns", ".arn")?;
     if arns.len() > POLICY_ARNS_MAX || parameters.count_with_prefix("PolicyArns.") > arns.len() {
         return Err(invalid(format!(
@@ -81,7 +81,7 @@ fn policy_names(parameters: &Parameters) -> S3Result<Vec<String>> {
     arns.iter().map(|arn| name(arn).ok_or_else(malformed)).collect()
 }
 
-/// A session whose lifetime and policy the request sets. It ends no later than `end`, in milliseconds since 1970.
+/// Creates a session with the lifetime and the policy that the request sets. It ends no later than `end`, in milliseconds since 1970.
 fn new_session(
     parameters: &Parameters,
     role: Option<&Role>,
@@ -100,7 +100,7 @@ fn new_session(
         s3_policy::validate_user_policy
     };
     let policy = match parameters.raw("Policy") {
-        // Ignoring it would give the session all permissions.
+        // Ignoring an empty policy would give the session all permissions.
         Some("") => return Err(invalid("Policy must not be empty")),
         Some(text) if text.len() > LIMITING_POLICY_BYTES_MAX => {
             return Err(invalid(format!(
@@ -122,7 +122,7 @@ fn new_session(
     })
 }
 
-/// The `Credentials` of a session, and the id of its role.
+/// Returns the element `Credentials` of a session, and the id of its role.
 async fn issue(keys: &Keys, session: &Session) -> S3Result<(String, Option<String>)> {
     let token = session.to_token();
     if token.len() > TOKEN_BYTES_MAX || session.to_json().len() > SESSION_BYTES_MAX {
@@ -168,8 +168,9 @@ async fn find_role(call: &Call<'_>, name: &str) -> S3Result<Response> {
     }
 }
 
-/// Catalogs that were set up for MinIO send a made-up ARN, and a policy that says what they mean. An ARN that mentions a present or
-/// former role is a malformed request for that role instead, and must not yield the caller's own permissions.
+/// Whether an ARN is only a placeholder. Catalogs that were set up for MinIO send a made-up ARN, and a policy with the permissions that
+/// they want. An ARN that mentions a present or former role is instead a malformed request for that role, and must not yield the caller's
+/// own permissions.
 async fn is_made_up(call: &Call<'_>, arn: &str) -> S3Result<bool> {
     let arn = percent_decode_str(arn).decode_utf8_lossy();
     let words = arn.split(|it: char| !it.is_ascii_alphanumeric() && !"+=._-".contains(it));
@@ -188,14 +189,14 @@ async fn is_made_up(call: &Call<'_>, arn: &str) -> S3Result<bool> {
     Ok(true)
 }
 
-/// The same for an absent role, so that no client learns which exist.
+/// The error for a role that does not trust the caller. A missing role gets the same one, so that no client learns which roles exist.
 pub(super) fn not_trusted(who: &str, arn: &str) -> s3s::S3Error {
     denied(format!(
         "{who} may not assume {arn}: the role does not exist, or its trust policy does not allow it"
     ))
 }
 
-/// Temporary credentials with the caller's own permissions, or fewer. So they need no Allow, and only a Deny that names STS stops them.
+/// Issues temporary credentials with at most the caller's own permissions. So they need no Allow, and only a Deny that names STS prevents them.
 async fn own_session(call: &Call<'_>, resource: &str) -> S3Result<String> {
     let (credential, action) = (&call.credential, format!("sts:{}", call.action()));
     let session = new_session(call.parameters, None, credential.expires)?;
@@ -204,7 +205,7 @@ async fn own_session(call: &Call<'_>, resource: &str) -> S3Result<String> {
             "temporary credentials can be requested only with a long-term access key",
         ));
     }
-    // Policies have the ARN of a role without its account.
+    // Policies name the ARN of a role without its account, so that form is checked too.
     let plain = roles::requested_in(resource).map(|name| roles::arn("/", name));
     let denies = |arn: &str| {
         credential.policies().any(|policy| policy.denies_by_service(&call.question(&action, arn)))
@@ -251,7 +252,7 @@ async fn assume(call: &Call<'_>, role: &Role, arn: &str) -> S3Result<String> {
         origin,
         tags,
         transitive,
-        // Otherwise assuming a further role would lift every Deny on a claim.
+        // The claims are inherited, because otherwise assuming a further role would lift every Deny on a claim.
         claims: credential.role.as_ref().map(|it| it.session.claims.clone()).unwrap_or_default(),
         claimed_policies: Vec::new(),
         policy_claim: None,
@@ -283,18 +284,18 @@ pub(super) struct Assumption<'a> {
     pub keys: &'a Keys,
     pub parameters: &'a Parameters,
     pub role: &'a Role,
-    /// As the client has spelled it.
+    /// The ARN of the role, as the client has spelled it.
     pub arn: &'a str,
     pub session_name: &'a str,
     pub sources: Vec<Source>,
     pub origin: String,
     pub tags: BTreeMap<String, Vec<String>>,
     pub transitive: Vec<String>,
-    /// Those that the session keeps.
+    /// The claims that the session keeps.
     pub claims: BTreeMap<String, Vec<String>>,
     /// The named policies that the session has beside the role's.
     pub claimed_policies: Vec<String>,
-    /// The claim that names them.
+    /// The claim that names `claimed_policies`.
     pub policy_claim: Option<String>,
 }
 

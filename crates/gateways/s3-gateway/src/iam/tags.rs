@@ -10,7 +10,7 @@ fn fields(Entry { name, value }: &Entry) -> String {
     text("Key", name) + &text("Value", value)
 }
 
-/// The element `Tags` of their owner.
+/// The element `Tags` of a user, role, policy or provider.
 pub(super) fn all(tags: &[Entry]) -> String {
     element("Tags", &tags.iter().map(|it| element("member", &fields(it))).collect::<String>())
 }

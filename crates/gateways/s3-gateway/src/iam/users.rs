@@ -13,7 +13,7 @@ use super::xml::{
 };
 use super::{Answer, Call, tags};
 
-/// Credentials that no user can have, by the action that lists them. Terraform's `force_destroy` asks for each.
+/// The kinds of credentials that no user can have, by the action that lists them. Terraform's `force_destroy` lists each kind.
 const ABSENT_CREDENTIALS: [(&str, &str); 4] = [
     ("ListMFADevices", "MFADevices"),
     ("ListServiceSpecificCredentials", "ServiceSpecificCredentials"),
@@ -21,7 +21,7 @@ const ABSENT_CREDENTIALS: [(&str, &str); 4] = [
     ("ListSSHPublicKeys", "SSHPublicKeys"),
 ];
 
-/// An empty path is the root.
+/// The ARN of a user. An empty path is the root.
 pub(super) fn arn(path: &str, name: &str) -> String {
     format!("arn:aws:iam:::user{}{name}", if path.is_empty() { "/" } else { path })
 }
@@ -38,7 +38,7 @@ pub(super) fn fields(User { name, path, created, is_disabled, tags, .. }: &User)
 }
 
 impl Call<'_> {
-    /// `UserName`, or else the caller.
+    /// The user that the request names in `UserName`, or else the caller.
     pub(super) fn user_or_own(&self) -> S3Result<&str> {
         match self.parameters.get("UserName") {
             None if self.credential.role.is_none() => Ok(&self.credential.user),
@@ -46,7 +46,7 @@ impl Call<'_> {
         }
     }
 
-    /// The client with which to act on a user. With `is_for_all`, users need no Allow for themselves.
+    /// Authorizes an action on a user, and returns the client for it. With `is_for_all`, users need no Allow to act on themselves.
     pub(super) async fn authorize_user(
         &self,
         name: &str,
@@ -137,7 +137,8 @@ pub(super) async fn answer(call: &Call<'_>) -> Answer {
     }))
 }
 
-/// A user gets the rights of their name, whatever path a policy has limited the caller to. So a delegate must choose a name without any.
+/// Creates a user. A new user gets the rights that its name already has, whatever path a policy has limited the caller to. So a caller who
+/// is not an administrator must choose a name without any rights.
 async fn create(call: &Call<'_>, user: User) -> S3Result<()> {
     let client = call.authorize(&arn(&user.path, &user.name), false)?;
     let is_delegate = !is_administrator(call, &call.credential.user).await?;
@@ -157,7 +158,7 @@ async fn create(call: &Call<'_>, user: User) -> S3Result<()> {
     }
 }
 
-/// Whether a user of this name administers the cluster or S3. The OM lets only those read roles.
+/// Whether a user of this name administers the cluster or S3. This tries to read a role, which the OM allows only to administrators.
 async fn is_administrator(call: &Call<'_>, name: &str) -> S3Result<bool> {
     let client = call.service.own_client().for_access_id(name).for_job();
     match Identities(&client).query(Subject::Role(String::new())).await {
@@ -179,7 +180,7 @@ async fn update(call: &Call<'_>) -> Answer {
     }
     let name = parameters.required("UserName")?;
     let client = call.authorize_user(name, false).await?;
-    // With an Allow, the OM sees only the gateway as the caller.
+    // The gateway makes this check itself, because after an Allow the OM sees only the gateway as the caller.
     if change.is_disabled == Some(true) && call.service.short_name(name) == call.user {
         return Err(invalid("administrators cannot disable themselves"));
     }
@@ -213,7 +214,7 @@ async fn delete(call: &Call<'_>) -> S3Result<String> {
     call.change(&client, Action::DeleteUser(name.to_owned())).await.map(|()| String::new())
 }
 
-/// The name of the inline policy of a user or group that a request sets, with its document, or deletes.
+/// Returns the name of the inline policy of a user or group that a request sets or deletes, and its document if it is set.
 pub(super) fn inline_policy<'a>(call: &Call<'a>) -> S3Result<(&'a str, Option<String>)> {
     let name = call.parameters.required("PolicyName")?;
     if call.action().starts_with("Delete") {

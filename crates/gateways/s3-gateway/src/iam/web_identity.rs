@@ -25,10 +25,10 @@ use crate::http::errors::excerpt;
 use crate::service::Service;
 
 const ISSUERS_MAX: usize = 1000;
-/// Stands for `RoleSessionName` in a request without a role, which has neither at MinIO.
+/// The default `RoleSessionName` of a request without `RoleArn`. At MinIO, such a request has neither parameter.
 const SESSION_NAME: &str = "web-identity";
 
-/// The providers' keys. A changed provider gets a new entry.
+/// A cache of the providers' issuers, with their keys. A changed provider gets a new entry.
 pub(super) struct Issuers(Cache<String, (Provider, Arc<Issuer>)>);
 
 impl Default for Issuers {
@@ -46,7 +46,7 @@ fn rejected(error: TokenError) -> S3Error {
     xml::error(code, StatusCode::BAD_REQUEST, error.to_string())
 }
 
-/// Says which claims a denied token has withheld. That depends on no role, so the client does not learn which roles exist.
+/// Adds the claims that a token has withheld to a denial. The text depends on no role, so the client does not learn which roles exist.
 fn with_withheld(mut error: S3Error, claims: &ClaimKeys) -> S3Error {
     if let Some(names) = claims.for_session().get(WITHHELD) {
         let text = format!(
@@ -72,7 +72,7 @@ async fn claimed_policies(
     let Some(claim) = provider.policy_claim.as_ref().filter(|_| is_of_provider) else {
         return Ok(Vec::new());
     };
-    // One of the missing policies could have a Deny.
+    // A withheld claim is an error, because one of the policies that it names could have a Deny.
     if claims.is_unknown(claim) {
         return Err(denied(format!(
             "the token withholds the claim {claim}, which names its policies"
@@ -88,7 +88,7 @@ async fn claimed_policies(
     Ok(found)
 }
 
-/// A token must not bring back the sessions that were ended after its issue. `iat` has only whole seconds.
+/// Rejects a token that was issued before its subject's sessions were ended, which it must not bring back. `iat` has only whole seconds.
 async fn check_not_ended(
     keys: &Keys,
     provider: &str,
@@ -138,7 +138,7 @@ impl Issuers {
         };
         let issuer = self.of(&provider).map_err(rejected)?;
         let mut claims = issuer.verify(token, &provider.client_ids).await.map_err(rejected)?;
-        // The access token of another client could yield claims that this client's administrator has not mapped.
+        // The access token must belong to the ID token: that of another client could yield claims that this client's administrator has not mapped.
         let access_token = parameters.get("WebIdentityAccessToken").map(str::trim);
         match access_token.and_then(|it| Some((it, claims.is_issued_with(it)?))) {
             Some((it, true)) => issuer.add_user_info(&mut claims, it).await.map_err(rejected)?,
@@ -206,7 +206,7 @@ impl Issuers {
             claimed_policies(keys, &provider, role, &claims, &verified).await?;
         let audience = verified.clients().into_iter().next().unwrap_or_default();
         let session = assumption.issue(None).await?;
-        // Only now, so that sessions that are ended later include this one.
+        // This is checked after the session is issued, so that any later ending of the subject's sessions includes this one.
         check_not_ended(keys, name, &origin, &verified).await?;
         Ok(session
             + &text("SubjectFromWebIdentityToken", subject)

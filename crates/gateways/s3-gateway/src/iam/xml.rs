@@ -13,7 +13,7 @@ const IAM: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
 const STS: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 const STS_ACTIONS: [&str; 4] =
     ["AssumeRole", "AssumeRoleWithWebIdentity", "GetCallerIdentity", "GetSessionToken"];
-/// SDKs expect a result element of these, although it is empty.
+/// The actions for which SDKs expect a result element even though it is empty.
 const EMPTY_RESULTS: [&str; 1] = ["UpdateRole"];
 
 pub(super) fn error(code: &'static str, status: StatusCode, text: impl Into<String>) -> S3Error {
@@ -61,7 +61,7 @@ pub(super) fn failed(failure: ClientError) -> S3Error {
     }
 }
 
-/// Translates a rejection of an inline policy or a membership, for which the OM has no status that says "limit".
+/// Translates a rejection of an inline policy or a membership. The OM has no status for their limits, so `InvalidRequest` means `LimitExceeded`.
 pub(super) fn failed_or_limited(failure: ClientError) -> S3Error {
     match failure.status() {
         Some(Status::InvalidRequest) => {
@@ -88,7 +88,7 @@ pub(super) fn time(name: &str, milliseconds: u64) -> String {
     text(name, &s3_identities::times::format(milliseconds))
 }
 
-/// IAM returns policies URL-encoded.
+/// An element with a policy document, which IAM returns URL-encoded.
 pub(super) fn document(name: &str, stored: &str) -> String {
     text(name, &utf8_percent_encode(s3_policy::document(stored), NON_ALPHANUMERIC).to_string())
 }

@@ -67,7 +67,7 @@ impl Events {
         Self(Some(Arc::default()))
     }
 
-    /// Those of the request with these extensions.
+    /// The events of the request with these extensions.
     pub fn of(extensions: &Extensions) -> &Self {
         &RequestContext::of(extensions).events
     }
@@ -97,7 +97,7 @@ impl Events {
         self.record(|| Event::new(name, key, version));
     }
 
-    /// Returns a client whose changes give the events their order.
+    /// Returns a client that records the log index of each change, which gives the events their order.
     pub fn observe(&self, client: OzoneClient) -> OzoneClient {
         if !self.is_recording() {
             return client;

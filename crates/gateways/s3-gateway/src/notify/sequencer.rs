@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use chrono::Utc;
 use om_proto::OmRequest;
 
-/// Added to each index. Consumers hold sequencers of earlier releases, which are nanoseconds since 1970 and stay below this.
+/// The number that is added to each index. Consumers may hold sequencers of earlier releases, which are nanoseconds since 1970 and below this.
 const BASE: u64 = 1 << 62;
 
-/// Sixteen hexadecimal digits. Without an index, as under a Java OM, they are this gateway's clock.
+/// Formats a sequencer as sixteen hexadecimal digits. Without an index, as under a Java OM, it is the time on this gateway's clock.
 pub fn format(index: Option<u64>) -> String {
     let clock = || Utc::now().timestamp_nanos_opt().unwrap_or_default().cast_unsigned();
     format!("{:016X}", index.map_or_else(clock, |index| BASE.saturating_add(index)))
@@ -35,7 +35,7 @@ impl LogIndexes {
         self.last = Some(index);
     }
 
-    /// Replaces the index of the last change, if the Ozone Manager reports any.
+    /// Replaces the index of the last change, unless the Ozone Manager has reported none.
     pub fn backdate(&mut self, index: u64) {
         self.last = self.last.and(Some(index));
     }

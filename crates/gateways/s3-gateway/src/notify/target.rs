@@ -21,9 +21,9 @@ pub struct Target {
     address: String,
     path: String,
     client: PageClient,
-    /// From the URL.
+    /// The header for Basic authentication, from the credentials in the URL.
     basic: Option<HeaderValue>,
-    /// Read for each request, so that the secret can be rotated.
+    /// The file with the secret. It is read for each request, so that the secret can be rotated.
     token_file: Option<PathBuf>,
 }
 
@@ -95,7 +95,7 @@ fn basic(user_info: &str) -> anyhow::Result<HeaderValue> {
     Ok(format!("Basic {}", STANDARD.encode(pair)).try_into()?)
 }
 
-/// A single word is a bearer token. Otherwise the file has the scheme too.
+/// Reads the `Authorization` header from a file. A single word is a bearer token; otherwise the file has the scheme too.
 fn read_token(path: &Path) -> anyhow::Result<HeaderValue> {
     let failed =
         || format!("failed to read the webhook secret in {} ({TOKEN_FILES})", path.display());

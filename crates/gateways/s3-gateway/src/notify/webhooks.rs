@@ -23,7 +23,7 @@ const WAITING_MAX: usize = 10_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// How long a shutdown goes on delivering.
+/// How long a shutdown continues to deliver queued notifications.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The webhooks that an administrator has configured, each with its delivery queue.
@@ -34,7 +34,7 @@ pub struct Webhooks {
     progress: Arc<Progress>,
 }
 
-/// Each notification is pending, delivered or lost.
+/// The counts of notifications. Each is pending, delivered or lost.
 #[derive(Default)]
 struct Progress {
     pending: watch::Sender<u64>,
@@ -45,7 +45,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// Logs whenever the total doubles, and at every thousand.
+    /// Counts lost notifications. It logs whenever the total doubles, and at every thousand.
     fn lose(&self, count: u64, cause: impl Display) {
         let before = self.lost.fetch_add(count, Ordering::Relaxed);
         let lost = before + count;

@@ -3,7 +3,7 @@
 //! An attempt is a random secret that the browser keeps. `state`, `nonce` and PKCE's verifier are derived from it, so the console stores
 //! nothing for a visitor who has not logged in, and only the browser that began an attempt can complete it.
 //!
-//! [`provider`] has the requests to the provider, and [`session`] the life of a login.
+//! [`provider`] sends the requests to the provider, and [`session`] creates and renews a login.
 
 mod provider;
 mod session;

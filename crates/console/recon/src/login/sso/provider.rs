@@ -20,45 +20,46 @@ const ISSUER: &str = "ozonide.recon.oidc.issuer";
 const CLIENT_ID: &str = "ozonide.recon.oidc.client.id";
 const ROLES: &str = "ozonide.recon.oidc.roles";
 const DURATION: &str = "ozonide.recon.oidc.session.duration";
-/// It rejects the scope `offline_access`, and issues a refresh token only after it has asked for consent.
+/// Google's issuer. Google rejects the scope `offline_access`, and issues a refresh token only after it has asked for consent.
 const GOOGLE: &str = "https://accounts.google.com";
 
 pub struct Provider {
     issuer: Issuer,
     client_id: String,
     client_secret: Option<String>,
-    /// `None` if the console chooses them.
+    /// The configured scopes; `None` if the console chooses them.
     scopes: Option<String>,
-    /// A visitor begins with the first that trusts them.
+    /// The roles to offer. A visitor begins with the first role that trusts them.
     pub(super) roles: Vec<String>,
     pub(super) session_seconds: u64,
     pub(super) groups_claim: String,
     administrator_groups: Vec<String>,
-    /// The Ozone user as whom their members act; `None` for the console's own.
+    /// The Ozone user that members of `administrator_groups` act as; `None` for the console's own user.
     pub administrator: Option<String>,
     ends_own_session: bool,
     after_logout: Option<String>,
 }
 
-/// What the page says in both steps of a login.
+/// The parameters that the page sends in both steps of a login.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Page {
     redirect: String,
-    /// The provider has rejected the scopes of an earlier attempt. It can advertise some that this client may not request.
+    /// Whether to leave out the advertised scopes, because the provider has rejected an earlier attempt. It can advertise scopes that this
+    /// client may not request.
     #[serde(default)]
     has_basic_scopes: bool,
 }
 
 #[derive(Deserialize)]
 pub(super) struct Tokens {
-    /// The response to a refresh need not have one (12.2).
+    /// The ID token. The response to a refresh need not have one (12.2).
     pub id_token: Option<String>,
     pub access_token: Option<String>,
     pub refresh_token: Option<String>,
-    /// Those that were granted, if they differ from the requested ones.
+    /// The granted scopes, if they differ from the requested ones.
     pub scope: Option<String>,
-    /// Of the access token. Some providers send the number as a string.
+    /// The lifetime of the access token in seconds. Some providers send the number as a string.
     #[serde(default)]
     expires_in: Value,
 }
@@ -66,7 +67,7 @@ pub(super) struct Tokens {
 /// What the provider says about a user, in the form that STS takes.
 pub(super) struct Proof {
     pub id_token: String,
-    /// Only if claims that policies can use are from UserInfo, which STS must then ask too.
+    /// The access token. It is set only if claims that policies can use come from UserInfo, which STS must then query too.
     pub access_token: Option<String>,
     /// The claims that the ID token lacks, and that UserInfo has or may have. A Deny applies to those that STS does not get either.
     pub withheld: Vec<String>,
@@ -78,7 +79,7 @@ fn form<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
-/// The address of one of the provider's pages. A browser would run one with the scheme `javascript`.
+/// Returns the URL of one of the provider's pages. Only HTTP and HTTPS are accepted, because a browser would execute a `javascript:` URL.
 fn page_url<'a>(
     endpoint: Option<&str>,
     query: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -98,7 +99,8 @@ fn scope_of(issuer: &str, configured: Option<&str>, advertised: &[String]) -> St
     scopes.join(" ")
 }
 
-/// Google's way to ask for a refresh token. Other providers must ignore a parameter that they do not know, but they know `prompt`.
+/// The parameters that ask Google for a refresh token. Other providers must ignore the unknown `access_type`, but they know `prompt`, so
+/// only Google gets that.
 fn offline_parameters(issuer: &str) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
     [("access_type", "offline")]
         .into_iter()
@@ -113,7 +115,7 @@ fn failure(error: TokenError) -> Failure {
 }
 
 impl Provider {
-    /// Sends no request, so a provider that is down blocks neither the start nor other logins.
+    /// Reads the settings. It sends no request, so a provider that is down blocks neither the start nor other logins.
     pub fn read(conf: &Configuration) -> anyhow::Result<Option<Self>> {
         let Some(url) = conf.get(ISSUER)? else { return Ok(None) };
         identity::check_provider_url(&url, conf.boolean("ozonide.recon.oidc.allow.http", false)?)
@@ -162,7 +164,7 @@ impl Provider {
         scope_of(self.issuer.endpoint().issuer(), self.scopes.as_deref(), advertised)
     }
 
-    /// Where the browser logs in. The provider accepts only a redirect that is registered there.
+    /// Returns the URL of the provider's login page. The provider accepts only a redirect that is registered there.
     pub async fn authorization_url(&self, attempt: &str, page: &Page) -> anyhow::Result<String> {
         let found = self.issuer.endpoint().discover().await?;
         let query = [
@@ -194,7 +196,7 @@ impl Provider {
         Ok(page_url(found.end_session_endpoint.as_deref(), query))
     }
 
-    /// Exchanges the code of a login for tokens, which always name their scopes.
+    /// Exchanges the authorization code of a login for tokens. The result's `scope` is always set.
     pub(super) async fn redeem(
         &self,
         attempt: &str,
@@ -210,13 +212,13 @@ impl Provider {
             ("code_verifier", &verifier),
         ];
         let mut tokens = self.tokens(&found, &grant).await?;
-        // Some providers list only the scopes of the access token there.
+        // Granted scopes without `openid` are ignored, because some providers list only the scopes of the access token.
         tokens.scope.take_if(|granted| !granted.split(' ').any(|it| it == "openid"));
         tokens.scope.get_or_insert_with(|| self.scope(&found, page));
         Ok(tokens)
     }
 
-    /// Some providers return an ID token only if the refresh names the scope `openid`.
+    /// Redeems a refresh token. The scopes are sent again, because some providers return an ID token only if the refresh names `openid`.
     pub(super) async fn refresh(&self, token: &str, scope: &str) -> Result<Tokens, Failure> {
         let found = self.issuer.endpoint().discover().await?;
         self.tokens(
@@ -226,7 +228,7 @@ impl Provider {
         .await
     }
 
-    /// Fails with 403 if the provider rejects the grant.
+    /// Calls the token endpoint. Fails with 403 if the provider rejects the grant.
     async fn tokens(&self, found: &Discovery, grant: &[(&str, &str)]) -> Result<Tokens, Failure> {
         let url = found.token_endpoint.as_deref().context("the provider has no token endpoint")?;
         let mut request = Request::post(url);

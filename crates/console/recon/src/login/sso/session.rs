@@ -21,9 +21,9 @@ use crate::login::sts;
 use crate::reply::Failure;
 use crate::sessions::LOGIN_LIFETIME;
 
-/// A role's session is renewed so long before its end.
+/// A role's session is renewed this long before it expires.
 const MARGIN_MS: u64 = 300_000;
-/// While the provider does not respond, or returns no ID token.
+/// The interval between renewal attempts while the provider does not respond, or returns no ID token.
 const RETRY_MS: u64 = 30_000;
 /// An ID token with less time left might expire on its way to STS.
 const TRANSIT_MS: u64 = 10_000;
@@ -41,34 +41,34 @@ pub struct Callback {
 /// Which credentials a request needs.
 pub enum Need {
     Current,
-    /// They leave the console, as a link or as keys, so they should last as long as they can.
+    /// Newly issued credentials. They leave the console, as a link or as keys, so they should last as long as they can.
     Fresh,
-    /// Those of another role, which the login keeps from now on.
+    /// The credentials of another role, which the login then keeps.
     Role(String),
 }
 
 pub struct Session {
     pub name: String,
-    /// Those that have trusted the visitor at the login.
+    /// The roles that trusted the visitor at the time of the login.
     pub roles: Vec<String>,
     subject: String,
     provider: Arc<Provider>,
     gateway: Gateway,
-    /// These two change only under the lock of `grant`, but are read without waiting for a renewal.
+    /// `role` and `is_administrator` change only under the lock of `grant`, but can be read without waiting for a renewal.
     role: Mutex<String>,
     is_administrator: AtomicBool,
     grant: tokio::sync::Mutex<Grant>,
-    /// Dropping it ends the renewals.
+    /// The renewal task, which ends when the session is dropped.
     renewals: Mutex<JoinSet<()>>,
 }
 
 struct Grant {
-    /// `None` once the login has ended.
+    /// The credentials of the role's session; `None` once the login has ended.
     credentials: Option<Arc<Credentials>>,
     proof: Proof,
     refresh_token: Option<String>,
     scope: String,
-    /// From then on, a request waits for a renewal.
+    /// The time from which a request waits for a renewal, in milliseconds since 1970.
     renewal_ms: u64,
 }
 
@@ -77,19 +77,19 @@ impl Grant {
         self.credentials.as_ref().and_then(|it| it.expires_ms).unwrap_or_default()
     }
 
-    /// The provider is asked again when its ID token expires, so that a user whom it has disabled is logged out.
+    /// Schedules the next renewal. It is due no later than the expiry of the ID token, so that a user whom the provider has disabled is logged out.
     fn schedule(&mut self) {
         self.renewal_ms = self.proof.expires_ms.min(self.end_ms().saturating_sub(MARGIN_MS));
     }
 
-    /// After a renewal has failed. Without a refresh token, the login still ends with its ID token.
+    /// Schedules a retry after a failed renewal. Without a refresh token, the login still ends when its ID token expires.
     fn postpone(&mut self) {
         let limit = if self.refresh_token.is_some() { u64::MAX } else { self.proof.expires_ms };
         self.renewal_ms = limit.min(times::now() + RETRY_MS);
     }
 }
 
-/// `RoleSessionName` allows few characters.
+/// Converts a user name to a valid `RoleSessionName`, which allows few characters and has 2 to 64 of them.
 fn session_name(name: &str) -> String {
     let kept = name
         .chars()
@@ -208,7 +208,8 @@ impl Session {
         self.provider.logout_url(&id_token).await
     }
 
-    /// `None` if the login has ended. While the provider is down, the role's session lasts until its own end.
+    /// Returns the role's credentials, renewed if necessary, or `None` if the login has ended. While the provider is down, they last until
+    /// they expire.
     pub async fn credentials(&self, need: Need) -> Result<Option<Arc<Credentials>>, Failure> {
         let mut grant = self.grant.lock().await;
         let current = grant.credentials.clone().filter(|_| times::now() < grant.end_ms());
@@ -253,14 +254,14 @@ impl Session {
         Ok(grant.credentials.clone())
     }
 
-    /// Asks the provider whether the user may stay. Returns whether there is a new proof, and fails with 403 if the user may not.
+    /// Asks the provider whether the user may stay logged in. Returns whether there is a new proof, and fails with 403 if the user may not.
     async fn refresh(&self, grant: &mut Grant) -> Result<bool, Failure> {
         let Some(refresh_token) = &grant.refresh_token else {
             let is_valid = times::now() < grant.proof.expires_ms;
             return is_valid.then_some(false).ok_or_else(|| rejected("its ID token has expired"));
         };
         let mut tokens = self.provider.refresh(refresh_token, &grant.scope).await?;
-        // The provider may accept the old one only once, whatever fails below.
+        // The new refresh token is kept whatever fails below, because the provider may accept the old one only once.
         grant.refresh_token = tokens.refresh_token.take().or(grant.refresh_token.take());
         let Some(id_token) = &tokens.id_token else { return Ok(false) };
         let proof =

@@ -1,4 +1,4 @@
-//! What a single account changes: the authorizer's verdicts in both models, for every bucket and object of the S3 volume.
+//! Finds what a single account would change, by comparing the authorizer's verdicts in both models for every bucket and object of the S3 volume.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +25,10 @@ use crate::http::context::RequestContext;
 
 const PAGE_VERSIONS: u32 = 1000;
 const LOOKUPS_AT_ONCE: usize = 16;
-/// They stand for the two groups of S3 ACLs. No user has such a name.
+/// The names that stand for the two groups of S3 ACLs. No user has such a name.
 const ANONYMOUS: &str = "anonymous clients";
 const ANY_USER: &str = "users without an Allow";
-/// All that a bucket ACL can grant, with a key if the action needs one.
+/// The actions that a bucket ACL can grant, and whether each needs a key.
 const OF_BUCKETS: [(Action, bool); 5] = [
     (Action::ListBucket, false),
     (Action::PutObject, true),
@@ -42,19 +42,19 @@ const OF_OBJECTS: [Action; 3] = [Action::GetObject, Action::GetObjectAcl, Action
 #[derive(Default)]
 #[non_exhaustive]
 pub struct AccountEffects {
-    /// What each user or group may do only without it.
+    /// The permissions that each user or group has only without a single account.
     pub losses: BTreeMap<String, Vec<String>>,
-    /// The users who may use all buckets only with it.
+    /// The users who may use all buckets only with a single account.
     pub administrators: Vec<String>,
     /// The buckets that each other user owns, and so controls in both cases.
     pub owners: BTreeMap<String, Vec<String>>,
 }
 
-/// One sender and one bucket.
+/// One sender's access to one bucket, in both models.
 struct Party {
     user: Option<String>,
     context: Context,
-    /// In S3's model with the most favourable conditions, and in the account with the least.
+    /// `before` is S3's model with the most favourable conditions, and `after` the single account with the least favourable ones.
     before: (Requester, Target),
     after: (Requester, Target),
 }
@@ -77,7 +77,7 @@ impl Party {
     }
 }
 
-/// By name, with [`ANONYMOUS`] and [`ANY_USER`].
+/// The credentials of all senders by name, including [`ANONYMOUS`] and [`ANY_USER`].
 type Senders = BTreeMap<String, Option<Credential>>;
 /// The key and the version after which a listing continues.
 type Marker = (String, String);
@@ -87,7 +87,7 @@ fn names(actions: impl Iterator<Item = Action>) -> String {
     actions.map(Action::name).collect::<Vec<_>>().join(", ")
 }
 
-/// Those to whom an ACL grants anything.
+/// The senders to whom an ACL grants anything.
 fn grantees(acl: &[Grant]) -> impl Iterator<Item = &str> {
     acl.iter().map(|grant| match &grant.grantee {
         Grantee::User(name) => name,
@@ -178,7 +178,7 @@ impl Explainer {
         Ok(Party { user, context, before, after })
     }
 
-    /// Who loses what in one bucket.
+    /// Returns the losses in one bucket, each as a sender and a description.
     async fn losses_in(
         &self,
         bucket: &Bucket,
@@ -187,7 +187,7 @@ impl Explainer {
         let (mut parties, name) = (Parties::new(), &bucket.name);
         for (sender, credential) in senders {
             match self.party(credential.as_ref(), name).await {
-                // It was deleted meanwhile, or is a link without a source.
+                // The bucket was deleted meanwhile, or is a link without a source.
                 Err(error) if is_absent(&error) => return Ok(Vec::new()),
                 party => parties.insert(sender, party.map_err(to_anyhow)?),
             };
@@ -218,7 +218,7 @@ impl Explainer {
         bucket: &Bucket,
         parties: &Parties<'_>,
     ) -> anyhow::Result<Vec<(String, String)>> {
-        // By who loses which actions: the number of versions, and the first key.
+        // For each sender and set of lost actions: the number of affected versions, and the first key.
         let mut found = BTreeMap::<(String, String), (u64, String)>::new();
         let mut next = Some(Marker::default());
         while let Some(after) = next {
@@ -248,7 +248,7 @@ impl Explainer {
     ) -> Result<(Vec<Key>, Option<Marker>), ClientError> {
         let (client, volume) = (self.0.own_client(), self.0.volume());
         match client.list_versions(volume, &bucket.name, "", (&name, &id), PAGE_VERSIONS).await {
-            // The bucket has directories, whose listings lack the ACLs.
+            // The bucket has directories. Its listings lack the ACLs, so each key is looked up below.
             Err(error) if error.status() == Some(Status::NotSupportedOperation) => {}
             listed => {
                 let (versions, has_more) = listed?;
@@ -268,7 +268,7 @@ impl Explainer {
         Ok((existing.collect::<Result<_, _>>()?, next))
     }
 
-    /// Who loses which actions on one version.
+    /// Returns the losses on one object version, each as a sender and the names of actions.
     fn losses_of(&self, key: &Key, parties: &Parties<'_>) -> anyhow::Result<Vec<(String, String)>> {
         let bucket_owner = parties[ANONYMOUS].before.1.owner();
         let owner = &self.0.short_name(key.summary.owner.as_deref().unwrap_or(bucket_owner));
@@ -291,7 +291,7 @@ impl Explainer {
         Ok(losses.collect())
     }
 
-    /// Without an entry in the bucket's Ozone ACL, those of its keys grant nothing.
+    /// Returns the losses of the entries in the bucket's Ozone ACL. The ACLs of its keys are skipped: without an entry there, they grant nothing.
     async fn ozone_acls_of(&self, bucket: &Bucket) -> anyhow::Result<Vec<(String, String)>> {
         let path = format!("/{}/{}", self.0.volume(), bucket.name);
         let object = AclObject { kind: ObjectType::Bucket, store: StoreType::Ozone, path };

@@ -1,4 +1,4 @@
-//! Has the OM authorize the request that the gateway would send for an action.
+//! Asks the OM to authorize the request that the gateway would send for an action, without running it.
 
 use om_proto::extended::{CheckAccess, Extended};
 use om_proto::{
@@ -12,7 +12,7 @@ use s3_authz::Action;
 use crate::authz::decision::Access;
 use crate::authz::target::Target;
 
-/// `None` for an action whose request the OM cannot check in advance.
+/// Returns the OM's verdict, or `None` for an action whose request the OM cannot check in advance.
 pub(super) async fn check(
     client: &OzoneClient,
     volume: &str,

@@ -1,4 +1,5 @@
-//! The verdict on all keys of a folder, from a key for each resource that a policy names there and from the first objects.
+//! The verdict on all keys of a folder. It is derived from the folder's first objects, and from an example key for each resource that a
+//! policy names there.
 
 use std::collections::BTreeSet;
 
@@ -16,15 +17,15 @@ const SAMPLES_MAX: usize = 16;
 
 /// A folder of a bucket, with objects that differ in owner, ACL or tags.
 pub struct Folder {
-    /// `bucket/prefix`.
+    /// The folder, as `bucket/prefix`.
     path: String,
     samples: Vec<String>,
-    /// Whether it has objects that were not examined, whose own ACLs and tags may differ.
+    /// Whether the folder has objects that were not examined, whose own ACLs and tags may differ.
     pub is_sampled: bool,
 }
 
 impl Explainer {
-    /// Looks at the objects of `bucket/prefix`.
+    /// Samples the objects below `bucket/prefix`.
     ///
     /// # Errors
     /// The bucket does not exist.
@@ -35,7 +36,7 @@ impl Explainer {
             .client_of(&Caller::new(found.owner.as_deref().unwrap_or(service.own_client().user())));
         let (keys, mut is_sampled) =
             client.list_keys(&found, prefix, None, OBJECTS_LISTED_MAX).await?;
-        // Each key has Ozone ACLs or a mode of its own.
+        // If each key has Ozone ACLs or a mode of its own, any object can get a different verdict.
         let is_each_different = service.om_authorizes() || found.enforces_permissions();
         let mut samples = Vec::new();
         for name in keys.into_iter().map(|key| key.name).filter(|name| !name.ends_with('/')) {
@@ -72,7 +73,7 @@ impl Explainer {
         }
         for key in case.examples(folder.path.split_once('/').map_or("", |it| it.1)) {
             let (verdict, reason) = case.judge(&key, true).await?;
-            // Ozone's ACLs hide no key that does not exist.
+            // An example key does not exist, so a grant by Ozone's ACLs says nothing about real objects. It counts only if there are none.
             if folder.samples.is_empty() || !reason.starts_with(GRANTED_BY_OZONE_ACLS) {
                 verdicts.push((key.replace(FILLER, "*"), (verdict, reason)));
             }
@@ -98,7 +99,7 @@ impl Explainer {
 }
 
 impl Case {
-    /// A key for the folder as such, and one for each resource in it that a policy names.
+    /// Returns an example key for the folder itself, and one for each resource in it that a policy names.
     fn examples(&self, prefix: &str) -> BTreeSet<String> {
         let mut keys = BTreeSet::from([format!("{prefix}{FILLER}")]);
         let is_unknown = |name: &str| self.is_unknown(name, true);

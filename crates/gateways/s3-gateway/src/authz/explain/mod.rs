@@ -38,9 +38,9 @@ use crate::service::Service;
 use crate::settings::Settings;
 use crate::sse::master_keys::KeyProvider;
 
-/// Fills the wildcards of a resource. No policy names it.
+/// The character that replaces the wildcards of a resource in an example key. No policy names it.
 pub(crate) const FILLER: char = '\u{fffc}';
-/// The keys that every request has, but with values that a check cannot know.
+/// The condition keys that every request has, but whose values a check cannot know.
 const CONNECTION_KEYS: [&str; 7] = [
     "aws:sourceip",
     "aws:securetransport",
@@ -51,7 +51,7 @@ const CONNECTION_KEYS: [&str; 7] = [
     "s3:x-amz-content-sha256",
 ];
 
-/// Who would send a request.
+/// The sender of a hypothetical request.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Sender<'a> {
@@ -65,7 +65,7 @@ pub enum Sender<'a> {
 
 /// A hypothetical request whose authorization is to be explained.
 pub struct Attempt<'a> {
-    /// Who sends it.
+    /// The sender of the request.
     pub sender: Sender<'a>,
     /// The policy action, such as `s3:GetObject`.
     pub action: &'a str,
@@ -79,20 +79,20 @@ pub struct Attempt<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// It is allowed.
+    /// The request is allowed.
     Allowed,
-    /// It is denied.
+    /// The request is denied.
     Denied,
-    /// It depends on a condition key whose value was not given.
+    /// The result depends on a condition key whose value was not given.
     Conditional,
-    /// It is allowed for some keys of a folder.
+    /// The request is allowed for only some keys of a folder.
     Partly,
     /// The OM decides, and cannot be asked in advance.
     Undecided,
 }
 
 impl Verdict {
-    /// The word for it in output.
+    /// The verdict as a word for command output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Allowed => "allowed",
@@ -107,15 +107,15 @@ impl Verdict {
 /// The verdict on an [`Attempt`], with its reasons.
 #[non_exhaustive]
 pub struct Explanation {
-    /// What would happen.
+    /// What would happen to the request.
     pub verdict: Verdict,
-    /// The grant or denial that determines it.
+    /// The grant or denial that determines the verdict.
     pub reason: String,
     /// One line for the verdict of each policy, and one for the bucket's owner and ACL.
     pub details: Vec<String>,
 }
 
-/// What to call a policy that the OM has returned under this name. `holder` is whose it is if it is an inline one.
+/// Returns the title of a policy that the OM has returned under `name`. `holder` is the kind of its owner, which an inline policy's title names.
 fn policy_title(holder: &str, name: &str) -> String {
     match name.strip_prefix(ATTACHED_PREFIX).map(|it| it.split_once('/').ok_or(it)) {
         Some(Ok((policy, group))) => format!("named policy {policy} of group {group}"),
@@ -129,24 +129,24 @@ fn to_anyhow(error: S3Error) -> anyhow::Error {
     anyhow!("{} {}", error.code().as_str(), error.message().unwrap_or_default())
 }
 
-/// Answers questions about one cluster.
+/// Explains the authorization decisions of one cluster.
 pub struct Explainer(Service);
 
-/// One sender and one bucket.
+/// One sender's action on one bucket, prepared for evaluation.
 struct Case {
     service: Service,
     requester: Requester,
     target: Target,
     action: Action,
-    /// Of the requester's policies, in their order.
+    /// The titles of the requester's policies, in their order.
     names: Vec<String>,
     context: Context,
-    /// The keys that the question has given.
+    /// The condition keys whose values the attempt has given.
     given: BTreeSet<String>,
 }
 
 impl Explainer {
-    /// `client` must be an administrator's. In a cluster without security, the gateways are taken to have access control.
+    /// Creates an explainer. `client` must be an administrator's. In a cluster without security, the gateways are assumed to have access control.
     ///
     /// # Errors
     /// A setting is malformed.
@@ -310,7 +310,7 @@ impl Case {
         }
     }
 
-    /// With `is_any_object`, the key stands for objects that may have any tags.
+    /// Whether the value of a condition key is unknown. With `is_any_object`, the request stands for any object, so its tags are unknown too.
     fn is_unknown(&self, key: &str, is_any_object: bool) -> bool {
         let is_of_session = || {
             let is_claim = !["aws:", "s3:", "sts:"].iter().any(|service| key.starts_with(service));
@@ -349,7 +349,7 @@ impl Case {
         ))
     }
 
-    /// Runs the gateway's decision on the policies that `assume` makes, and then the OM's.
+    /// Runs the gateway's decision on the policies as `assume` transforms them, and then the OM's decision.
     async fn decide(
         &self,
         key: &str,
@@ -405,7 +405,7 @@ impl Case {
         let Self { service, requester, target, .. } = self;
         let (mut access, is_unknown) =
             (self.access(key), |name: &str| self.is_unknown(name, false));
-        // It adds the tags of the object.
+        // The decision is run only for its side effect: it adds the object's tags to the context.
         drop(service.decide(requester, target, &mut access).await);
         let says = |policy: &Policy, bucket: &str| {
             let (action, resource) = (access.action().name(), &access.scope().arn(bucket));
