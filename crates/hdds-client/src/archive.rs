@@ -90,9 +90,9 @@ impl Locations {
             let Some(page) = page else { return Ok(None) };
             (all.window_dropped_ms, all.kept) = (page.window_dropped_ms, page.kept);
             all.containers.extend(page.containers);
-            all.datanodes.extend(page.datanodes.into_iter().filter_map(|it| {
-                let node = Node::from_wire(&it.details)?;
-                let (is_alive, is_decommissioned) = (it.is_alive, it.is_decommissioned);
+            all.datanodes.extend(page.datanodes.into_iter().filter_map(|datanode| {
+                let node = Node::from_wire(&datanode.details)?;
+                let (is_alive, is_decommissioned) = (datanode.is_alive, datanode.is_decommissioned);
                 Some((node.uuid.clone(), Registered { node, is_alive, is_decommissioned }))
             }));
             next = page.next.filter(|next| *next > start);

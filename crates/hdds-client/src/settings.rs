@@ -112,37 +112,38 @@ impl BlockSettings {
     /// # Errors
     /// A value is malformed, or the chunk size is out of range.
     pub fn load(conf: &Configuration) -> Result<Self, ConfigError> {
-        let usual = Self::default();
+        let defaults = Self::default();
         let chunk_key = "ozone.client.stream.buffer.size";
-        let chunk_bytes = conf.size(chunk_key, usual.chunk_bytes as u64)?;
+        let chunk_bytes = conf.size(chunk_key, defaults.chunk_bytes as u64)?;
         if chunk_bytes == 0 || chunk_bytes > CHUNK_BYTES_MAX {
             let text = chunk_bytes.to_string();
             return Err(conf.malformed(chunk_key, &text, "a size from 1B to 32MB"));
         }
-        let flush = conf.size("ozone.client.stream.buffer.flush.size", usual.flush_bytes)?;
+        let flush = conf.size("ozone.client.stream.buffer.flush.size", defaults.flush_bytes)?;
         let window =
-            conf.size("ozone.client.stream.buffer.max.size", usual.unacknowledged_bytes_max)?;
+            conf.size("ozone.client.stream.buffer.max.size", defaults.unacknowledged_bytes_max)?;
         // A window smaller than a chunk or than the flush size would block every write.
         let flush_bytes = flush.max(chunk_bytes);
         let per_checksum =
-            conf.size("ozone.client.bytes.per.checksum", usual.bytes_per_checksum.into())?;
+            conf.size("ozone.client.bytes.per.checksum", defaults.bytes_per_checksum.into())?;
         Ok(Self {
             chunk_bytes: chunk_bytes as usize,
             flush_bytes,
             unacknowledged_bytes_max: window.max(flush_bytes + chunk_bytes),
             checksum: conf.typed(
                 "ozone.client.checksum.type",
-                usual.checksum,
+                defaults.checksum,
                 "NONE, CRC32, CRC32C, SHA256 or MD5",
                 Algorithm::from_name,
             )?,
             bytes_per_checksum: u32::try_from(per_checksum.clamp(16 << 10, CHUNK_BYTES_MAX))
-                .unwrap_or(usual.bytes_per_checksum),
-            verify_checksum: conf.boolean("ozone.client.verify.checksum", usual.verify_checksum)?,
+                .unwrap_or(defaults.bytes_per_checksum),
+            verify_checksum: conf
+                .boolean("ozone.client.verify.checksum", defaults.verify_checksum)?,
             piggyback: conf.boolean("ozone.client.stream.putblock.piggybacking", true)?,
             watch: conf.typed(
                 "hdds.ratis.client.request.watch.type",
-                usual.watch,
+                defaults.watch,
                 "ALL_COMMITTED or MAJORITY_COMMITTED",
                 |text| match text {
                     "ALL_COMMITTED" => Some(WatchLevel::All),
@@ -152,35 +153,38 @@ impl BlockSettings {
             )?,
             read_timeout: conf.duration(
                 "ozone.client.read.timeout",
-                usual.read_timeout,
+                defaults.read_timeout,
                 Unit::Seconds,
             )?,
             requests_per_node_max: conf
                 .integer(
                     "hdds.ratis.raft.client.async.outstanding-requests.max",
-                    usual.requests_per_node_max,
+                    defaults.requests_per_node_max,
                 )?
                 .max(1),
-            standalone_port: conf.integer("hdds.container.ipc.port", usual.standalone_port)?,
-            ratis_port: conf.integer("hdds.container.ratis.ipc.port", usual.ratis_port)?,
+            standalone_port: conf.integer("hdds.container.ipc.port", defaults.standalone_port)?,
+            ratis_port: conf.integer("hdds.container.ratis.ipc.port", defaults.ratis_port)?,
             use_hostname: conf.boolean("hdds.datanode.use.datanode.hostname", false)?,
             stall_timeout: load_ratis(conf)?.request_timeout,
             ratis: load_ratis(conf)?,
-            ..usual
+            ..defaults
         })
     }
 }
 
 fn load_ratis(conf: &Configuration) -> Result<ratis::client::ClientSettings, ConfigError> {
-    let usual = ratis::client::ClientSettings::default();
+    let defaults = ratis::client::ClientSettings::default();
     let time = |key, default| conf.duration(key, default, Unit::Milliseconds);
     Ok(ratis::client::ClientSettings {
-        request_timeout: time("hdds.ratis.raft.client.rpc.request.timeout", usual.request_timeout)?,
+        request_timeout: time(
+            "hdds.ratis.raft.client.rpc.request.timeout",
+            defaults.request_timeout,
+        )?,
         watch_timeout: time(
             "hdds.ratis.raft.client.rpc.watch.request.timeout",
-            usual.watch_timeout,
+            defaults.watch_timeout,
         )?,
-        write_deadline: time("hdds.ratis.client.request.write.timeout", usual.write_deadline)?,
-        ..usual
+        write_deadline: time("hdds.ratis.client.request.write.timeout", defaults.write_deadline)?,
+        ..defaults
     })
 }

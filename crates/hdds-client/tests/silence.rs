@@ -39,9 +39,9 @@ const AT_ONCE: Duration = Duration::from_millis(50);
 enum State {
     Up,
     Silent,
-    /// Its port is closed.
+    /// The datanode's port is closed.
     Down,
-    /// It responds only to probes.
+    /// The datanode responds only to probes.
     DiskHangs,
     /// Latencies are exponential, with a mean of 400 ms.
     Saturated,

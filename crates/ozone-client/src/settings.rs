@@ -64,17 +64,18 @@ impl Default for FailoverSettings {
 
 impl FailoverSettings {
     fn load(conf: &Configuration) -> Result<Self, ConfigError> {
-        let usual = Self::default();
+        let defaults = Self::default();
         Ok(Self {
-            attempts_max: conf.integer("ozone.client.failover.max.attempts", usual.attempts_max)?,
+            attempts_max: conf
+                .integer("ozone.client.failover.max.attempts", defaults.attempts_max)?,
             wait: conf.duration(
                 "ozone.client.wait.between.retries.millis",
-                usual.wait,
+                defaults.wait,
                 Unit::Milliseconds,
             )?,
             call_timeout: conf.duration(
                 "ozone.om.client.rpc.timeout",
-                usual.call_timeout,
+                defaults.call_timeout,
                 Unit::Milliseconds,
             )?,
         })

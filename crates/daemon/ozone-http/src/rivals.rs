@@ -44,8 +44,8 @@ impl Leader {
         self.members == 1
     }
 
-    /// Why this leader must not serve beside `other`. Former members give way to a repaired member. Two repaired members both stop serving,
-    /// so that the operator chooses.
+    /// Why this leader must not serve beside `other`. Former members give way to a repaired member. Two repaired members that are each alone
+    /// in their group both stop serving, so that the operator chooses.
     fn conflict(&self, other: &Self) -> Option<&'static str> {
         let follows = |later: &Self, earlier: &Self| {
             later.term.saturating_sub(earlier.term) >= TERMS_OF_REPAIR

@@ -261,7 +261,7 @@ impl Keys {
     /// A new key may not have reached all servers while the file still has the former one.
     fn login_key(&self, name: &str, now: Instant) -> Option<Key> {
         let former = self.keys_of(name).next()?;
-        let current = self.reloaded(now).filter(|it| it.keys_of(name).all(|key| key != former));
+        let current = self.reloaded(now).filter(|keys| keys.keys_of(name).all(|key| key != former));
         current.and_then(|it| it.keys_of(name).next()).or(Some(former))
     }
 

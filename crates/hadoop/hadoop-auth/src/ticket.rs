@@ -191,7 +191,8 @@ mod tests {
         let accept = |client: &[&str], realm| {
             let of_rpc = acceptor.accept(&token(client, realm)).map(|it| it.0.client_principal);
             let of_http = acceptor.negotiate(&STANDARD.encode(token(client, realm)));
-            [of_rpc, of_http.map(|it| it.principal)].map(|it| it.map_err(|error| error.to_string()))
+            [of_rpc, of_http.map(|it| it.principal)]
+                .map(|outcome| outcome.map_err(|error| error.to_string()))
         };
         assert_eq!(accept(&["admin"], "R").map(Result::unwrap), ["admin@R"; 2]);
         assert_eq!(accept(&["om", "host"], "S").map(Result::unwrap), ["om/host@S"; 2]);

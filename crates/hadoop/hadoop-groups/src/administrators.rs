@@ -53,7 +53,10 @@ impl Lists {
         let has_groups = lists.iter().any(|list| !list.groups.is_empty());
         let Some(mapping) = self.mapping.as_ref().filter(|_| has_groups) else { return false };
         let own = mapping.resolve(user).await.unwrap_or_default();
-        lists.iter().flat_map(|list| &list.groups).any(|it| own.iter().any(|own| **own == **it))
+        lists
+            .iter()
+            .flat_map(|list| &list.groups)
+            .any(|group| own.iter().any(|own| **own == **group))
     }
 }
 

@@ -345,7 +345,9 @@ impl State {
     fn entry(&mut self, now: Instant, user: &str) -> &mut User {
         let users = &mut self.users;
         if users.len() >= USERS_MAX && !users.contains_key(user) {
-            users.retain(|_, it| it.found.as_ref().is_some_and(|it| now < it.at + it.life));
+            users.retain(|_, entry| {
+                entry.found.as_ref().is_some_and(|found| now < found.at + found.life)
+            });
             if users.len() >= USERS_MAX
                 && let Some(evicted) = users.keys().next().cloned()
             {

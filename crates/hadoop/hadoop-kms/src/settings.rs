@@ -54,13 +54,13 @@ impl KmsSettings {
     /// # Errors
     /// A value is malformed.
     pub fn load(conf: &Configuration) -> Result<Self, ConfigError> {
-        let usual = Self::default();
+        let defaults = Self::default();
         let key = |name: &str| format!("hadoop.security.kms.client.{name}");
         let retries = key("failover.max.retries");
         let watermark = key("encrypted.key.cache.low-watermark");
         let low_watermark = conf.typed(
             &watermark,
-            usual.low_watermark,
+            defaults.low_watermark,
             "a fraction greater than 0 and at most 1",
             // Java's own default is written 0.3f.
             |text| {
@@ -68,20 +68,21 @@ impl KmsSettings {
                 (part > 0.0 && part <= 1.0).then_some(part)
             },
         )?;
-        let milliseconds = |name: &str, usual| conf.duration(&key(name), usual, Unit::Milliseconds);
+        let milliseconds =
+            |name: &str, default| conf.duration(&key(name), default, Unit::Milliseconds);
         Ok(Self {
-            timeout: conf.duration(&key("timeout"), usual.timeout, Unit::Seconds)?,
+            timeout: conf.duration(&key("timeout"), defaults.timeout, Unit::Seconds)?,
             retries_max: match conf.get(&retries)?.filter(|text| !text.trim().is_empty()) {
                 Some(_) => Some(conf.integer(&retries, 0_u32)?),
                 None => None,
             },
-            wait_first: milliseconds("failover.sleep.base.millis", usual.wait_first)?,
-            wait_max: milliseconds("failover.sleep.max.millis", usual.wait_max)?,
-            ready_max: conf.integer(&key("encrypted.key.cache.size"), usual.ready_max)?.max(1),
+            wait_first: milliseconds("failover.sleep.base.millis", defaults.wait_first)?,
+            wait_max: milliseconds("failover.sleep.max.millis", defaults.wait_max)?,
+            ready_max: conf.integer(&key("encrypted.key.cache.size"), defaults.ready_max)?.max(1),
             low_watermark,
-            expiry: milliseconds("encrypted.key.cache.expiry", usual.expiry)?,
+            expiry: milliseconds("encrypted.key.cache.expiry", defaults.expiry)?,
             refills_max: conf
-                .integer(&key("encrypted.key.cache.num.refill.threads"), usual.refills_max)?
+                .integer(&key("encrypted.key.cache.num.refill.threads"), defaults.refills_max)?
                 .max(1),
         })
     }

@@ -208,8 +208,9 @@ impl Watcher {
     }
 
     async fn run(mut self) -> Option<()> {
-        let is_idle = |it: &mut State| {
-            it.used.elapsed() > if it.is_avoided() { AVOIDED_IDLE_MAX } else { HEALTHY_IDLE_MAX }
+        let is_idle = |state: &mut State| {
+            state.used.elapsed()
+                > if state.is_avoided() { AVOIDED_IDLE_MAX } else { HEALTHY_IDLE_MAX }
         };
         while !self.update(is_idle)? {
             let began = Instant::now();
@@ -233,9 +234,9 @@ impl Watcher {
     /// Returns whether the datanode has responded.
     async fn probe(&mut self) -> Option<bool> {
         let (pool, began) = (self.pool()?, Instant::now());
-        let was_silent = self.update(|it| {
-            it.was_heard = false;
-            it.silent_since.is_some()
+        let was_silent = self.update(|state| {
+            state.was_heard = false;
+            state.silent_since.is_some()
         })?;
         let (mut response, mut quiet) = (self.send_probe(&pool), Duration::ZERO);
         let has_responded = loop {
@@ -293,7 +294,8 @@ impl Watcher {
     }
 
     async fn test_read(&self) -> Option<()> {
-        let due = self.update(|it| it.test_read.clone().filter(|(_, at)| *at <= Instant::now()))?;
+        let due =
+            self.update(|state| state.test_read.clone().filter(|(_, at)| *at <= Instant::now()))?;
         let Some((request, _)) = due else { return Some(()) };
         let pool = self.pool()?;
         let read = timeout(pool.hedging().slow_after(), pool.exchange(&self.node, request.clone()));

@@ -230,7 +230,7 @@ impl Datanodes {
             let line = self.line(node, &address)?;
             let _slot = line.slots.acquire().await.map_err(|it| unreachable(it.to_string()))?;
             let answer = tokio::time::timeout(timeout, line.exchange(request)).await;
-            answer.map(|it| it.map_err(|status| status_text(&status)))
+            answer.map(|result| result.map_err(|status| status_text(&status)))
         };
         let answer = answer.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")));
         answer.inspect(|_| self.heard_from(node)).map_err(unreachable)

@@ -92,8 +92,9 @@ impl ContainerStore {
     /// Cancels the reservation of a container that was never written and that no request holds.
     pub fn release(&self, id: ContainerId) {
         let mut containers = self.containers.write();
-        let is_unused = |it: &Arc<Container>| {
-            Arc::strong_count(it) == 1 && matches!(*it.presence.lock(), Presence::Reserved)
+        let is_unused = |container: &Arc<Container>| {
+            Arc::strong_count(container) == 1
+                && matches!(*container.presence.lock(), Presence::Reserved)
         };
         if containers.get(&id).is_some_and(is_unused)
             && let Some(container) = containers.remove(&id)

@@ -213,7 +213,7 @@ impl ContainerStore {
 
 /// Whether a second replica has no committed block, or none that `first` has not had and deleted.
 pub(crate) fn is_obsolete(second: &Container, first: &Container) -> bool {
-    let is_empty = |it| has_blocks(it).is_ok_and(|any| !any);
+    let is_empty = |container| has_blocks(container).is_ok_and(|any| !any);
     let has_deleted_all =
         first.state().is_closed() && first.committed_bcsid() >= second.bcsid() && is_empty(first);
     second.doubt().is_none() && (has_deleted_all || is_empty(second))

@@ -17,9 +17,9 @@ const FOLDER: &str = "raft-log";
 pub fn directories(metadata: &Path, disks: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     let on_disks: Vec<PathBuf> = disks.iter().map(|disk| disk.join(FOLDER)).collect();
     let began_so = on_disks.iter().any(|log| log.is_dir());
-    let usual = ratis_directory(metadata, Component::Datanode)?;
-    let is_new = !usual.exists() && disks.iter().all(|disk| !disk.join("hdds").exists());
-    Ok(if began_so || is_new && !disks.is_empty() { on_disks } else { vec![usual] })
+    let in_metadata = ratis_directory(metadata, Component::Datanode)?;
+    let is_new = !in_metadata.exists() && disks.iter().all(|disk| !disk.join("hdds").exists());
+    Ok(if began_so || is_new && !disks.is_empty() { on_disks } else { vec![in_metadata] })
 }
 
 #[cfg(test)]
@@ -34,19 +34,19 @@ mod tests {
         let metadata = base.path().join("meta");
         let disks = ["a", "b"].map(|name| base.path().join(name));
         let found = |disks: &[PathBuf]| directories(&metadata, disks).unwrap();
-        let usual = [metadata.join("datanode.ratis")];
+        let in_metadata = [metadata.join("datanode.ratis")];
         assert_eq!(found(&disks[..1]), [disks[0].join(FOLDER)]);
         let spread = disks.clone().map(|disk| disk.join(FOLDER));
         assert_eq!(found(&disks), spread);
 
         fs::create_dir_all(disks[1].join("hdds")).unwrap();
-        assert_eq!(found(&disks), usual, "it holds data, and had its log elsewhere");
+        assert_eq!(found(&disks), in_metadata, "it holds data, and had its log elsewhere");
         fs::create_dir_all(&spread[0]).unwrap();
         assert_eq!(found(&disks), spread, "one of the disks does not answer");
 
         fs::remove_dir_all(&disks[0]).unwrap();
         fs::remove_dir_all(&disks[1]).unwrap();
-        fs::create_dir_all(&usual[0]).unwrap();
-        assert_eq!(found(&disks), usual);
+        fs::create_dir_all(&in_metadata[0]).unwrap();
+        assert_eq!(found(&disks), in_metadata);
     }
 }

@@ -59,8 +59,8 @@ fn findings(core: &Core, now: Millis) -> Vec<Finding> {
     let erasure_coded =
         core.ledger.replications().filter(|it| matches!(it, ReplicationConfig::Ec(_)));
     let configs = replicated.into_iter().chain(erasure_coded.map(|it| (it, it.to_string())));
-    let no_space = configs.filter_map(|(it, name)| {
-        Some(Finding::new(Kind::NoSpace, name).because(core.space_shortage(it, now)?))
+    let no_space = configs.filter_map(|(config, name)| {
+        Some(Finding::new(Kind::NoSpace, name).because(core.space_shortage(config, now)?))
     });
     let (unknown, unreferenced) = core.unknown_containers();
     let counted = [

@@ -345,38 +345,42 @@ fn replication_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<
 /// Reads the container balancer's defaults (`hdds.container.balancer.*`), which a start request can
 /// override.
 fn balancing(conf: &Configuration) -> anyhow::Result<Balancing> {
-    let usual = Balancing::default();
-    let size = |key, usual| conf.size(key, usual);
-    let time = |key, usual: u64| -> anyhow::Result<u64> {
-        let mut value = usual;
+    let defaults = Balancing::default();
+    let size = |key, default| conf.size(key, default);
+    let time = |key, default: u64| -> anyhow::Result<u64> {
+        let mut value = default;
         millis(conf, key, &mut value)?;
         Ok(value)
     };
     let iterations = conf.integer("hdds.container.balancer.iterations", 10_i32)?;
     let ids = |key| -> anyhow::Result<_> { Ok(balancer::containers(&conf.list(key)?)) };
     Ok(Balancing {
-        threshold: conf.float("hdds.container.balancer.utilization.threshold", usual.threshold)?,
+        threshold: conf
+            .float("hdds.container.balancer.utilization.threshold", defaults.threshold)?,
         iterations: u32::try_from(iterations).ok(),
         nodes_percent_max: conf.integer(
             "hdds.container.balancer.datanodes.involved.max.percentage.per.iteration",
-            usual.nodes_percent_max,
+            defaults.nodes_percent_max,
         )?,
-        bytes_max: size("hdds.container.balancer.size.moved.max.per.iteration", usual.bytes_max)?,
+        bytes_max: size(
+            "hdds.container.balancer.size.moved.max.per.iteration",
+            defaults.bytes_max,
+        )?,
         entering_bytes_max: size(
             "hdds.container.balancer.size.entering.target.max",
-            usual.entering_bytes_max,
+            defaults.entering_bytes_max,
         )?,
         leaving_bytes_max: size(
             "hdds.container.balancer.size.leaving.source.max",
-            usual.leaving_bytes_max,
+            defaults.leaving_bytes_max,
         )?,
-        pause_ms: time("hdds.container.balancer.balancing.iteration.interval", usual.pause_ms)?,
-        move_timeout_ms: time("hdds.container.balancer.move.timeout", usual.move_timeout_ms)?,
+        pause_ms: time("hdds.container.balancer.balancing.iteration.interval", defaults.pause_ms)?,
+        move_timeout_ms: time("hdds.container.balancer.move.timeout", defaults.move_timeout_ms)?,
         copy_timeout_ms: time(
             "hdds.container.balancer.move.replication.timeout",
-            usual.copy_timeout_ms,
+            defaults.copy_timeout_ms,
         )?,
-        near: conf.boolean("hdds.container.balancer.move.networkTopology.enable", usual.near)?,
+        near: conf.boolean("hdds.container.balancer.move.networkTopology.enable", defaults.near)?,
         only_containers: ids("hdds.container.balancer.include.containers")?,
         other_containers: ids("hdds.container.balancer.exclude.containers")?,
         only_nodes: conf.list("hdds.container.balancer.include.datanodes")?,

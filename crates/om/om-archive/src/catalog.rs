@@ -12,7 +12,7 @@ pub struct Block {
     pub label: Label,
     pub stored: Stored,
     /// Why the block must not be used, if so. The label of such a block cannot be trusted.
-    pub defect: Option<String>,
+    pub rejection: Option<String>,
     /// Whether the block has the master key that new blocks get.
     pub has_current_key: bool,
     /// The block's master key, if that is derived from a cluster key.
@@ -84,14 +84,14 @@ impl Catalog {
             let is_misplaced = label.block != id || label.writer.service != service;
             let has_current_key = unsealed.as_ref().is_ok_and(|it| it.has_current_key);
             let derived_key = unsealed.as_ref().ok().and_then(|it| it.derived_key);
-            let defect = unsealed.err().map(|error| error.to_string());
-            let defect = defect
+            let rejection = unsealed.err().map(|error| error.to_string());
+            let rejection = rejection
                 .or(is_misplaced
                     .then(|| "it is forged: its label is that of another block".to_owned()));
             let label = Label { block: id, ..label };
             blocks.insert(
                 id,
-                Block { label, stored: stored.clone(), defect, has_current_key, derived_key },
+                Block { label, stored: stored.clone(), rejection, has_current_key, derived_key },
             );
         }
         let has_keys = keys.current().is_some();
@@ -143,8 +143,8 @@ impl Catalog {
     /// The usable block that has all of `extent`.
     pub fn find(&self, Extent { block: id, bytes }: Extent) -> anyhow::Result<&Block> {
         let block = self.blocks.get(&id).with_context(|| format!("{id} is missing"))?;
-        if let Some(defect) = &block.defect {
-            anyhow::bail!("{id} was rejected: {defect}");
+        if let Some(rejection) = &block.rejection {
+            anyhow::bail!("{id} was rejected: {rejection}");
         }
         ensure!(
             !self.lacks_key(&block.label) || self.unencrypted_until.is_some(),

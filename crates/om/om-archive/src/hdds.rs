@@ -142,8 +142,8 @@ impl Hdds {
         locations: &Locations,
         service: Option<&str>,
     ) -> Vec<(Container, Contents)> {
-        let is_wanted = |it: &&Container| match &it.service {
-            None => !self.0.unrelated.lock().contains(&it.id),
+        let is_wanted = |container: &&Container| match &container.service {
+            None => !self.0.unrelated.lock().contains(&container.id),
             known => known.as_deref() == service,
         };
         let wanted: Vec<_> = locations.containers.iter().filter(is_wanted).cloned().collect();
@@ -195,14 +195,15 @@ impl Hdds {
             exclude_list: Some(exclude.to_wire()),
             ..Default::default()
         };
-        let blocks =
-            ask_scm(scm_blocks.allocate_blocks(request)).await?.into_iter().filter_map(|it| {
+        let blocks = ask_scm(scm_blocks.allocate_blocks(request)).await?.into_iter().filter_map(
+            |allocated| {
                 let id = hdds::BlockId {
-                    container_block_id: it.container_block_id?,
+                    container_block_id: allocated.container_block_id?,
                     block_commit_sequence_id: None,
                 };
-                Some(BlockLocation::from_wire(&id, 0, 0, None, it.pipeline.as_ref()))
-            });
+                Some(BlockLocation::from_wire(&id, 0, 0, None, allocated.pipeline.as_ref()))
+            },
+        );
         Ok(blocks.collect())
     }
 

@@ -56,7 +56,8 @@ impl KeptTimes {
         let mut spans = vec![self.labelled_since_ms(now_ms).unwrap_or(now_ms)..=u64::MAX];
         if let Some(kept) = &self.by_scm {
             spans.push(kept.since_ms.max(now_ms.saturating_sub(kept.retention_ms))..=u64::MAX);
-            let valid = kept.spans.iter().filter(|it| it.expires_ms.is_none_or(|ms| now_ms < ms));
+            let valid =
+                kept.spans.iter().filter(|span| span.expires_ms.is_none_or(|ms| now_ms < ms));
             spans.extend(valid.map(|it| it.from_ms..=it.to_ms.unwrap_or(u64::MAX)));
         }
         union(spans.iter().map(|span| intersection(span, &(self.dropped_ms..=u64::MAX))))

@@ -7,6 +7,18 @@
 //! ```
 //! There is no root: a reader lists the labels of the blocks, and takes the complete chain that reaches furthest.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | frame | the rows of one write batch of `om.db` |
+//! | state | the database after a frame; a [`Point`] names it |
+//! | stream | the consecutive frames of one member. A new stream begins when the database is replaced or a batch was not recorded |
+//! | label | the metadata of a block, which a listing returns without reading the block |
+//! | chain | log blocks whose labels name each other, without a gap |
+//! | base | a complete checkpoint, on which the log is replayed |
+//! | piece | a block with a part of a checkpoint's file or of its manifest |
+//! | epoch | one history of the OM service. Each restore or recovery begins a new epoch |
+//! | window | the retention time before now, whose states must stay restorable |
+//!
 //! Invariants
 //! * A chain has the batches of one database, without a gap. Members never share a block, so a failover needs no hand-over.
 //! * Blocks refer to each other by id, and ids never recur. A member that continues from an old state forks its chain.

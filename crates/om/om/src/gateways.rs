@@ -56,8 +56,8 @@ fn expire(known: &mut Known, now: Instant) {
         gateway.silence_ms = now.duration_since(*seen).as_millis() as u64;
         served.extend(gateway.is_running().then_some(gateway.kind));
     }
-    known.retain(|_, (it, seen)| {
-        !served.contains(&it.kind) || now.duration_since(*seen) < REPLACED_AFTER
+    known.retain(|_, (gateway, seen)| {
+        !served.contains(&gateway.kind) || now.duration_since(*seen) < REPLACED_AFTER
     });
 }
 

@@ -139,11 +139,14 @@ impl History {
     /// Tells SCM the retention time, if its last response had another. A trial restore, which is on hold, must not shorten it.
     pub async fn state_window(&self) -> Result<(), Stopped> {
         let window_ms = self.settings.archive.window_ms();
-        let is_stale =
-            self.announced.lock().as_ref().map_or(window_ms > 0 && !self.is_read_only, |it| {
-                it.unsupported.is_none()
-                    && (it.window_ms < window_ms || it.window_ms > window_ms && !it.is_on_hold)
-            });
+        let is_stale = self.announced.lock().as_ref().map_or(
+            window_ms > 0 && !self.is_read_only,
+            |announced| {
+                announced.unsupported.is_none()
+                    && (announced.window_ms < window_ms
+                        || announced.window_ms > window_ms && !announced.is_on_hold)
+            },
+        );
         if is_stale {
             self.send(Command::Retain(Retain {
                 service: Some(self.settings.service.clone()),

@@ -86,8 +86,8 @@ mod tests {
 
     #[test]
     fn only_calls_about_many_rows_get_a_task() {
-        let is_quick = |it: Extended| {
-            let request = OmRequest { cmd_type: 0, ..it.into_request() }.encode_to_vec();
+        let is_quick = |extended: Extended| {
+            let request = OmRequest { cmd_type: 0, ..extended.into_request() }.encode_to_vec();
             is_quick(&request, |change| change.path == "file")
         };
         let query = |question| Extended::ReadInode(Query::new("v", "b", "k", question));

@@ -250,8 +250,8 @@ impl Outstanding {
     pub fn is_late(&self, pipeline: Option<PipelineId>, now: Instant) -> bool {
         let load = pipeline.and_then(|id| self.pipelines.get(&id));
         load.is_some_and(|load| {
-            load.order.iter().zip(self.durations).any(|(order, usual)| {
-                order.front().is_some_and(|(since, _)| now - *since >= late_after(usual))
+            load.order.iter().zip(self.durations).any(|(order, usual_duration)| {
+                order.front().is_some_and(|(since, _)| now - *since >= late_after(usual_duration))
             })
         })
     }
@@ -262,8 +262,8 @@ impl Outstanding {
     }
 }
 
-fn late_after(usual: Duration) -> Duration {
-    LATE.max(usual * LATE_FACTOR)
+fn late_after(usual_duration: Duration) -> Duration {
+    LATE.max(usual_duration * LATE_FACTOR)
 }
 
 #[cfg(test)]

@@ -228,7 +228,7 @@ fn install(
     let cluster = properties::read_torn(&version)?.and_then(|mut pairs| pairs.remove("clusterID"));
     if let Some(cluster) = cluster.filter(|cluster| cluster != cluster_id) {
         let has_keys = database::look_in(directory)
-            .and_then(|it| it.map_or(Ok(false), |store| has_keys(&store)));
+            .and_then(|found| found.map_or(Ok(false), |store| has_keys(&store)));
         ensure!(
             matches!(has_keys, Ok(false)),
             "{} belongs to the cluster {cluster}, the {name} to {cluster_id}. Nothing was changed",

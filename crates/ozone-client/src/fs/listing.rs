@@ -196,12 +196,12 @@ impl OzoneFileSystem {
             .into_iter()
             .map(|it| (it.is_directory(), it.block_size(), None, it.basic_key_info));
         let full = response.list_status_response.take().unwrap_or_default().statuses.into_iter();
-        let full = full.map(|it| {
+        let full = full.map(|status| {
             (
-                it.is_directory(),
-                it.block_size(),
-                modes::enforced(&found, it.key_info.as_ref()),
-                it.key_info.map(basic),
+                status.is_directory(),
+                status.block_size(),
+                modes::enforced(&found, status.key_info.as_ref()),
+                status.key_info.map(basic),
             )
         });
         for (is_directory, block_size, permission, info) in light.chain(full) {

@@ -39,7 +39,7 @@ impl Bucket {
 /// The value of `fs.permissions.umask-mode`, if it is set.
 ///
 /// # Errors
-/// It is malformed.
+/// The value is malformed.
 #[doc(hidden)]
 pub fn configured_umask(conf: &Configuration) -> Result<Option<Umask>, ClientError> {
     Ok(conf.typed(Umask::SETTING, None, Umask::FORMS, |it| Umask::parse(it).map(Some))?)

@@ -50,7 +50,7 @@ impl FsSettings {
     /// # Errors
     /// A value is malformed.
     pub fn load(conf: &Configuration) -> Result<Self, ConfigError> {
-        let usual = Self::default();
+        let defaults = Self::default();
         let layout = |text: &str| match text {
             "FILE_SYSTEM_OPTIMIZED" => Some(BucketLayoutProto::FileSystemOptimized),
             "LEGACY" => Some(BucketLayoutProto::Legacy),
@@ -60,16 +60,16 @@ impl FsSettings {
         let minutes = conf.float("ozone.fs.trash.interval", minutes)?;
         Ok(Self {
             listing_page: conf
-                .integer("ozone.fs.listing.page.size", usual.listing_page)?
+                .integer("ozone.fs.listing.page.size", defaults.listing_page)?
                 .clamp(2, LISTING_PAGE_MAX),
-            batch: conf.integer("ozone.fs.iterate.batch-size", usual.batch)?.max(1),
+            batch: conf.integer("ozone.fs.iterate.batch-size", defaults.batch)?.max(1),
             new_bucket_layout: conf.typed(
                 "ozone.client.fs.default.bucket.layout",
-                usual.new_bucket_layout,
+                defaults.new_bucket_layout,
                 "FILE_SYSTEM_OPTIMIZED or LEGACY",
                 layout,
             )?,
-            shared_tmp: conf.boolean("ozone.om.enable.ofs.shared.tmp.dir", usual.shared_tmp)?,
+            shared_tmp: conf.boolean("ozone.om.enable.ofs.shared.tmp.dir", defaults.shared_tmp)?,
             replication: of_file_systems(conf)?,
             // Truncate to whole milliseconds, as the Java client does.
             #[expect(clippy::cast_possible_truncation)]

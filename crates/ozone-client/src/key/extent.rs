@@ -68,9 +68,9 @@ impl Key {
         let blocks = ranges.front()?.block..=ranges.back()?.block;
         let omitted = self.locations[..*blocks.start()].iter().map(|it| it.length).sum();
         let locations = self.locations[blocks.clone()].iter().cloned();
-        let encryption = self.encryption.as_ref().map(|it| {
-            let starts = it.part_starts.get(blocks).unwrap_or_default();
-            Encryption::new(it.info.clone(), [&[0], starts].concat())
+        let encryption = self.encryption.as_ref().map(|encryption| {
+            let starts = encryption.part_starts.get(blocks).unwrap_or_default();
+            Encryption::new(encryption.info.clone(), [&[0], starts].concat())
         });
         let is_needed = |name: &str| {
             gdpr::INTERNAL.contains(&name)

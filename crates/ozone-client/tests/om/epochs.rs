@@ -71,7 +71,7 @@ async fn the_first_hsync_in_a_new_epoch_asks_the_om_and_fails_for_a_lost_key() {
     }
     assert_eq!(commits(), 2);
 
-    // The last is a return to the former members.
+    // The last epoch is a return to the former members.
     for (epoch, expected) in [(7, 3), (9, 4), (0, 5)] {
         om.epoch.store(epoch, Relaxed);
         for _ in 0..3 {

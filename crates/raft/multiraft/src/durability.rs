@@ -207,7 +207,7 @@ impl Durability {
     /// The last index that may be purged: the snapshot covers it, and each of `members` has committed it.
     pub fn purge_limit(snapshot: TermIndex, members: &[CommitInfoProto]) -> u64 {
         // A commit index of -1 on the wire means that it is unknown.
-        let commit = |it: &CommitInfoProto| match it.commit_index {
+        let commit = |info: &CommitInfoProto| match info.commit_index {
             u64::MAX => 0,
             index => index,
         };

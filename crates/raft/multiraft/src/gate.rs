@@ -97,7 +97,7 @@ pub(crate) struct Gathering {
     gather_max: Duration,
     last: Option<Instant>,
     /// Moving average of the batch size, in eighths of a write.
-    usual: usize,
+    average: usize,
     /// Decaying maximum of the batch size, in eighths of a write.
     largest: usize,
 }
@@ -106,19 +106,19 @@ pub(crate) struct Gathering {
 const SHARE: usize = 8;
 /// The average batch size, in eighths of a write, from which several clients are assumed to be
 /// writing.
-const COMPANY_MIN: usize = 11;
+const CONCURRENT_AVERAGE_MIN: usize = 11;
 /// While the previous batch is pending, writes wait up to this multiple of `gather_max`.
 const BEHIND: u32 = 4;
 
 impl Gathering {
     pub fn new(gather_max: Duration) -> Self {
-        Self { gather_max, last: None, usual: SHARE, largest: SHARE }
+        Self { gather_max, last: None, average: SHARE, largest: SHARE }
     }
 
     /// Waits for more writes if they are likely to arrive. `is_behind` means that the last batch is
     /// not committed yet. Returns false if another event must be handled first.
     pub fn wait(&self, gate: &Gate, is_behind: bool) -> bool {
-        match self.last.filter(|_| self.usual >= COMPANY_MIN) {
+        match self.last.filter(|_| self.average >= CONCURRENT_AVERAGE_MIN) {
             None => true,
             Some(last) if is_behind => gate.wait(usize::MAX, last + self.gather_max * BEHIND),
             Some(last) => gate.wait(self.largest.div_ceil(SHARE), last + self.gather_max),
@@ -129,7 +129,7 @@ impl Gathering {
     pub fn begin(&mut self, writes: usize) {
         self.last = Some(Instant::now());
         let eighths = writes.saturating_mul(SHARE);
-        self.usual = (self.usual * (SHARE - 1) + eighths) / SHARE;
+        self.average = (self.average * (SHARE - 1) + eighths) / SHARE;
         self.largest = eighths.max(self.largest * (SHARE - 1) / SHARE);
     }
 }
@@ -143,18 +143,18 @@ mod tests {
         let mut gathering = Gathering::new(Duration::from_secs(3600));
         for _ in 0..100 {
             gathering.begin(1);
-            assert!(gathering.usual < COMPANY_MIN);
+            assert!(gathering.average < CONCURRENT_AVERAGE_MIN);
         }
         gathering.wait(&Gate::default(), true); // returns at once, or the test hangs
         for _ in 0..10 {
             gathering.begin(3);
         }
-        assert!(gathering.usual >= COMPANY_MIN);
+        assert!(gathering.average >= CONCURRENT_AVERAGE_MIN);
         assert_eq!(gathering.largest.div_ceil(SHARE), 3);
         for _ in 0..100 {
             gathering.begin(1);
         }
-        assert!(gathering.usual < COMPANY_MIN);
+        assert!(gathering.average < CONCURRENT_AVERAGE_MIN);
     }
 
     #[test]

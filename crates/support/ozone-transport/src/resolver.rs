@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
 /// How long a lookup may delay the calls to a machine whose last addresses are known.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
-/// With more names, the one that was looked up least recently is forgotten.
+/// The maximum number of cached names. Beyond it, the name that was looked up least recently is forgotten.
 const NAMES_MAX: usize = 16_384;
 const HINT: &str = "\nThe last known address of ";
 

@@ -104,7 +104,7 @@ fn the_jump_of_a_lone_machine_stays_in_doubt_until_it_is_undone_or_accepted() {
 
 #[test]
 fn a_laptop_that_was_off_for_a_week_goes_on_after_ten_minutes() {
-    // Without a hardware clock, it boots with the time of its shutdown.
+    // Without a hardware clock, the machine boots with the time of its shutdown.
     for wall_at_boot in [0, -WEEK] {
         let mut daemon = Daemon::start(-WEEK, Basis::Rebooted, wall_at_boot);
         assert_eq!(daemon.vote(0, &[]), (-WEEK, 0));

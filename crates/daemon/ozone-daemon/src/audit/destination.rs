@@ -117,14 +117,14 @@ fn path_of(
     host: &str,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Option<PathBuf> {
-    let usual = || Path::new(directory).join(format!("{kind}-audit-{host}.log"));
+    let default_path = || Path::new(directory).join(format!("{kind}-audit-{host}.log"));
     let named = |group: &str, name: &str| {
         log4j.iter().find_map(|(key, value)| {
             let id = key.strip_prefix(group)?.strip_suffix(".name")?;
             (value == name).then(|| id.to_owned())
         })
     };
-    let Some(id) = named("logger.", logger) else { return Some(usual()) };
+    let Some(id) = named("logger.", logger) else { return Some(default_path()) };
     if log4j.get(&format!("logger.{id}.level")).is_some_and(|level| level == "OFF") {
         return None;
     }
@@ -134,14 +134,14 @@ fn path_of(
         .filter(|(key, _)| key.starts_with(&references) && key.ends_with(".ref"))
         .filter_map(|(_, appender)| named("appender.", appender))
         .find_map(|appender| log4j.get(&format!("appender.{appender}.fileName")));
-    let Some(text) = text else { return Some(usual()) };
+    let Some(text) = text else { return Some(default_path()) };
     let known = expanded(text, |name| match name {
         "sys:hadoop.log.dir" => Some(directory.to_owned()),
         "hostName" => Some(host.to_owned()),
         // Of the other log4j lookups, only `env:` is supported.
         _ => name.strip_prefix("env:").map(|name| variable(name).unwrap_or_default()),
     });
-    Some(known.map_or_else(usual, PathBuf::from))
+    Some(known.map_or_else(default_path, PathBuf::from))
 }
 
 #[cfg(test)]
@@ -157,8 +157,8 @@ mod tests {
 
     #[test]
     fn lines_go_on_in_the_file_of_the_java_daemon() {
-        let usual = Some("/var/log/ozone/om-audit-om1.log".to_owned());
-        assert_eq!(path(&[]), usual);
+        let default_path = Some("/var/log/ozone/om-audit-om1.log".to_owned());
+        assert_eq!(path(&[]), default_path);
         let written = |file| {
             path(&[
                 ("logger.sys.name", "OMSystemAudit"),
@@ -170,12 +170,12 @@ mod tests {
                 ("appender.r.fileName", file),
             ])
         };
-        assert_eq!(written("${sys:hadoop.log.dir}/om-audit-${hostName}.log"), usual);
+        assert_eq!(written("${sys:hadoop.log.dir}/om-audit-${hostName}.log"), default_path);
         assert_eq!(
             written("${env:AUDIT}/${hostName}/om.log"),
             Some("/audit/om1/om.log".to_owned())
         );
-        assert_eq!(written("${date:yyyy}/om.log"), usual);
+        assert_eq!(written("${date:yyyy}/om.log"), default_path);
         let off = [("logger.audit.name", "OMAudit"), ("logger.audit.level", "OFF")];
         assert_eq!(path(&off), None);
     }

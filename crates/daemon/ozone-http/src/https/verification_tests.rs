@@ -182,10 +182,10 @@ fn the_common_name_counts_only_without_alternative_names() {
         ("b.example.com", None, false),
         (HOST, Some("b.example.com".to_owned()), false),
     ] {
-        let server = Party::new(Some(&root), |it| {
-            it.distinguished_name.push(DnType::CommonName, common);
+        let server = Party::new(Some(&root), |params| {
+            params.distinguished_name.push(DnType::CommonName, common);
             let names = CertificateParams::new(Vec::from_iter(alternative)).unwrap();
-            it.subject_alt_names = names.subject_alt_names;
+            params.subject_alt_names = names.subject_alt_names;
         });
         for trusted in [&root, &server] {
             assert_eq!(accepted(&server, &trusted.certificate)[0], expected, "{common}");

@@ -107,9 +107,9 @@ impl Policy {
     pub fn read(conf: &Configuration, rules: &[Rule]) -> Result<Self, ConfigError> {
         let has_lists = conf.boolean(AUTHORIZATION, false)?;
         // `what` is `acl` or `hosts`, optionally followed by `.blocked`.
-        let find = |rule: &Rule, what: &str, usual: &str| {
+        let find = |rule: &Rule, what: &str, default: &str| {
             if !has_lists {
-                return Ok(usual.to_owned());
+                return Ok(default.to_owned());
             }
             // `x.protocol.acl` has its hosts in `x.protocol.hosts`.
             let base = rule.list.strip_suffix(".acl").unwrap_or(rule.list);
@@ -117,7 +117,7 @@ impl Policy {
                 Some(found) => Some(found),
                 None => conf.service_list(&format!("{DEFAULT}.{what}"))?,
             };
-            Ok::<_, ConfigError>(found.unwrap_or_else(|| usual.to_owned()))
+            Ok::<_, ConfigError>(found.unwrap_or_else(|| default.to_owned()))
         };
         let mut acls = HashMap::new();
         for rule in rules {
@@ -142,10 +142,10 @@ impl Policy {
 
     /// Whether a list keeps any user or host from a protocol.
     pub fn restricts(&self) -> bool {
-        self.protocols.values().any(|it| {
-            (&it.allowed, &it.blocked) != (&People::Wildcard, &People::Empty)
-                || !it.hosts.has_all()
-                || !it.blocked_hosts.is_empty()
+        self.protocols.values().any(|acl| {
+            (&acl.allowed, &acl.blocked) != (&People::Wildcard, &People::Empty)
+                || !acl.hosts.has_all()
+                || !acl.blocked_hosts.is_empty()
         })
     }
 

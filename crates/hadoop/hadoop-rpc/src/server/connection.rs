@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::PollSemaphore;
 use tracing::{debug, error, info};
 
-use super::line::{BUSY, Line, Signal, UNFINISHED, UNSENT};
+use super::line::{BUSY, ConnectionControl, Signal, UNFINISHED, UNSENT};
 use super::session::{Inbound, IncomingCall, Preamble, Rejection, Session, Suspended};
 use super::{CallContext, Placement, RpcError, Shared};
 use crate::class;
@@ -53,7 +53,12 @@ pub type CallFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
 type Lookup = Pin<Box<dyn Future<Output = (Suspended, Permits)> + Send>>;
 
 /// Serves a connection until it ends.
-pub async fn serve(stream: TcpStream, remote: SocketAddr, shared: &Arc<Shared>, line: &Line) {
+pub async fn serve(
+    stream: TcpStream,
+    remote: SocketAddr,
+    shared: &Arc<Shared>,
+    control: &ConnectionControl,
+) {
     let mut connection = Connection {
         stream,
         remote,
@@ -70,7 +75,7 @@ pub async fn serve(stream: TcpStream, remote: SocketAddr, shared: &Arc<Shared>, 
         waiting: false,
         eof: false,
         shared,
-        line,
+        control,
     };
     let end = poll_fn(|cx| connection.poll(cx)).await;
     let Connection { mut stream, in_service, .. } = connection;
@@ -115,7 +120,7 @@ struct Connection<'a> {
     remote: SocketAddr,
     remote_ip: Arc<str>,
     shared: &'a Arc<Shared>,
-    line: &'a Line,
+    control: &'a ConnectionControl,
     input: FrameBuffer,
     out: OutQueue,
     /// The SASL wrapping layer, if the connection negotiated integrity or privacy.
@@ -136,10 +141,10 @@ struct Connection<'a> {
 
 impl Connection<'_> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
-        self.line.register(cx);
+        self.control.register(cx);
         let turn = Instant::now();
         for _ in 0..ROUNDS_MAX {
-            let signal = self.line.signal();
+            let signal = self.control.signal();
             if signal == Signal::Kill {
                 return Poll::Ready(End::Broken);
             }
@@ -164,7 +169,7 @@ impl Connection<'_> {
                 };
                 match written {
                     Poll::Ready(Ok(moved)) => {
-                        self.line.moved();
+                        self.control.moved();
                         progress |= moved;
                     }
                     Poll::Ready(Err(_)) => return Poll::Ready(End::Broken),
@@ -195,7 +200,7 @@ impl Connection<'_> {
         let busy = self.waiting || !self.in_service.is_empty();
         let bit = |set: bool, bit| if set { bit } else { 0 };
         let unsent = self.has_unsent();
-        self.line.set_state(bit(unfinished, UNFINISHED) | bit(unsent, UNSENT) | bit(busy, BUSY));
+        self.control.set_state(bit(unfinished, UNFINISHED) | bit(unsent, UNSENT) | bit(busy, BUSY));
     }
 
     fn has_unsent(&self) -> bool {
@@ -243,7 +248,7 @@ impl Connection<'_> {
                 Poll::Ready(Ok(count)) => {
                     self.input.arrived(count);
                     self.shared.metrics.received_bytes.add(count as u64);
-                    self.line.moved();
+                    self.control.moved();
                 }
                 Poll::Ready(Err(_)) => return Err(()),
                 Poll::Pending => {
@@ -497,7 +502,7 @@ impl Future for InService {
             Work::Here(future) => ready!(poll_guarded(future, cx)),
             Work::Task(task) => match ready!(Pin::new(task).poll(cx)) {
                 Ok(answer) => answer,
-                Err(error) => Err(defect(&error.to_string())),
+                Err(error) => Err(panic_error(&error.to_string())),
             },
         };
         match self.reply.take() {
@@ -512,11 +517,11 @@ pub fn poll_guarded(future: &mut CallFuture, cx: &mut Context<'_>) -> Poll<Answe
     catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-        Poll::Ready(Err(defect(&text.unwrap_or_else(|| "panic".to_owned()))))
+        Poll::Ready(Err(panic_error(&text.unwrap_or_else(|| "panic".to_owned()))))
     })
 }
 
-fn defect(message: &str) -> RpcError {
+fn panic_error(message: &str) -> RpcError {
     error!(message, "RPC call failed with a panic; please report this bug");
     RpcError::new(class::RUNTIME, format!("internal error: {message}"))
 }

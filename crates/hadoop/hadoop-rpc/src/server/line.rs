@@ -32,7 +32,7 @@ pub const BUSY: u8 = 4;
 
 /// The state that a connection's task shares with the server and its sweeper.
 #[derive(Debug, Default)]
-pub struct Line {
+pub struct ConnectionControl {
     waker: AtomicWaker,
     signal: AtomicU8,
     state: AtomicU8,
@@ -41,7 +41,7 @@ pub struct Line {
     now: Arc<AtomicU32>,
 }
 
-impl Line {
+impl ConnectionControl {
     /// Registers the connection's task to be woken by a signal.
     pub fn register(&self, cx: &Context<'_>) {
         self.waker.register(cx.waker());
@@ -74,20 +74,21 @@ impl Line {
 
 /// All connections of a server.
 #[derive(Default)]
-pub struct Lines {
-    open: Mutex<HashMap<u64, Arc<Line>>>,
+pub struct OpenConnections {
+    open: Mutex<HashMap<u64, Arc<ConnectionControl>>>,
     next: AtomicU64,
     now: Arc<AtomicU32>,
 }
 
-impl Lines {
+impl OpenConnections {
     /// Registers a new connection and returns its id and shared state.
-    pub fn open(&self) -> (u64, Arc<Line>) {
+    pub fn open(&self) -> (u64, Arc<ConnectionControl>) {
         let id = self.next.fetch_add(1, Relaxed);
-        let line = Arc::new(Line { now: self.now.clone(), ..Line::default() });
-        line.moved();
-        self.open.lock().insert(id, line.clone());
-        (id, line)
+        let control =
+            Arc::new(ConnectionControl { now: self.now.clone(), ..ConnectionControl::default() });
+        control.moved();
+        self.open.lock().insert(id, control.clone());
+        (id, control)
     }
 
     /// Unregisters a connection that has ended.
@@ -102,8 +103,8 @@ impl Lines {
 
     /// Sends `signal` to every open connection.
     pub fn signal_all(&self, signal: Signal) {
-        for line in self.open.lock().values() {
-            line.give(signal);
+        for control in self.open.lock().values() {
+            control.give(signal);
         }
     }
 
@@ -113,10 +114,10 @@ impl Lines {
         let open = self.open.lock();
         // Under a low limit on open files, idle connections would keep new ones waiting for ever.
         let many = open.len() > settings.idle_threshold.min(ozone_transport::connections_max() / 4);
-        for line in open.values() {
-            let idle = now.saturating_sub(line.moved.load(Relaxed));
+        for control in open.values() {
+            let idle = now.saturating_sub(control.moved.load(Relaxed));
             let past = |limit: Duration| SWEEP_PERIOD * idle > limit;
-            let state = line.state.load(Relaxed);
+            let state = control.state.load(Relaxed);
             let end = if state & UNSENT != 0 {
                 past(settings.unread_timeout)
             } else if state & BUSY != 0 {
@@ -127,7 +128,7 @@ impl Lines {
                 many && past(settings.idle_timeout)
             };
             if end {
-                line.give(Signal::Kill);
+                control.give(Signal::Kill);
             }
         }
     }
@@ -146,15 +147,15 @@ mod tests {
             unread_timeout: Duration::from_secs(300),
             ..Default::default()
         };
-        let lines = Lines::default();
+        let connections = OpenConnections::default();
         let open = |state| {
-            let (_, line) = lines.open();
-            line.set_state(state);
-            line
+            let (_, control) = connections.open();
+            control.set_state(state);
+            control
         };
         let [idle, busy, stalled, unread] = [0, BUSY, UNFINISHED, UNSENT | BUSY].map(open);
-        let sweep = |count| (0..count).for_each(|_| lines.sweep(&settings));
-        let killed = |line: &Line| line.signal() == Signal::Kill;
+        let sweep = |count| (0..count).for_each(|_| connections.sweep(&settings));
+        let killed = |control: &ConnectionControl| control.signal() == Signal::Kill;
         sweep(120);
         assert!(!killed(&idle) && !killed(&stalled));
         sweep(1);

@@ -41,7 +41,7 @@ use tracing::{debug, warn};
 
 use crate::class;
 use crate::sasl::Proof;
-use line::{Lines, Signal};
+use line::{OpenConnections, Signal};
 pub use local::LocalServer;
 pub use metrics::RpcMetrics;
 use reactor::Reactors;
@@ -193,7 +193,7 @@ struct Shared {
     calls: Arc<Semaphore>,
     /// One permit per KiB of requests in service.
     request_kib: Arc<Semaphore>,
-    lines: Lines,
+    connections: OpenConnections,
     metrics: Arc<RpcMetrics>,
     tasks: TaskTracker,
     /// The runtime for long-running calls ([`Placement::Task`]).
@@ -204,7 +204,7 @@ impl Shared {
     fn load(&self) -> ServerLoad {
         let calls_max = self.settings.calls_max.clamp(1, Semaphore::MAX_PERMITS);
         ServerLoad {
-            connections: self.lines.count(),
+            connections: self.connections.count(),
             calls: calls_max - self.calls.available_permits(),
         }
     }
@@ -246,7 +246,7 @@ impl RpcServer {
             registry: Arc::new(Registry::new(protocols)),
             calls: Arc::new(Semaphore::new(settings.calls_max.clamp(1, Semaphore::MAX_PERMITS))),
             request_kib: Arc::new(Semaphore::new(settings.request_kib_max() as usize)),
-            lines: Lines::default(),
+            connections: OpenConnections::default(),
             metrics: Arc::default(),
             tasks: TaskTracker::new(),
             workers: Handle::current(),
@@ -293,12 +293,12 @@ impl RpcServer {
             task.abort();
             let _ = task.await;
         }
-        self.shared.lines.signal_all(Signal::Drain);
+        self.shared.connections.signal_all(Signal::Drain);
         self.shared.tasks.close();
         let drain = self.shared.settings.drain_timeout;
         if tokio::time::timeout(drain, self.shared.tasks.wait()).await.is_err() {
             warn!(address = %self.address, ?drain, "timed out waiting for RPC calls to finish; shutting down anyway");
-            self.shared.lines.signal_all(Signal::Kill);
+            self.shared.connections.signal_all(Signal::Kill);
             let _ = tokio::time::timeout(KILL_WAIT, self.shared.tasks.wait()).await;
         }
     }
@@ -309,7 +309,7 @@ impl Drop for RpcServer {
         for task in self.background.get_mut() {
             task.abort();
         }
-        self.shared.lines.signal_all(Signal::Kill);
+        self.shared.connections.signal_all(Signal::Kill);
     }
 }
 
@@ -340,18 +340,18 @@ fn set_options(stream: &TcpStream) {
 
 fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: SocketAddr) {
     let max = shared.settings.connections_max;
-    if shared.lines.count() >= max {
+    if shared.connections.count() >= max {
         shared.metrics.dropped_connections.inc();
         debug!(%remote, max, "rejected an RPC connection: too many connections");
         return;
     }
     set_options(&stream);
-    let (id, line) = shared.lines.open();
+    let (id, control) = shared.connections.open();
     let task = shared.clone();
     let Some(reactor) = reactors.next() else {
         shared.tasks.spawn(async move {
-            connection::serve(stream, remote, &task, &line).await;
-            task.lines.close(id);
+            connection::serve(stream, remote, &task, &control).await;
+            task.connections.close(id);
         });
         return;
     };
@@ -359,10 +359,10 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
     let serving = async move {
         // The socket leaves the acceptor's reactor for its own.
         match stream.and_then(TcpStream::from_std) {
-            Ok(stream) => connection::serve(stream, remote, &task, &line).await,
+            Ok(stream) => connection::serve(stream, remote, &task, &control).await,
             Err(error) => warn!(%remote, %error, "failed to set up an RPC connection"),
         }
-        task.lines.close(id);
+        task.connections.close(id);
     };
     shared.tasks.spawn_on(serving, reactor);
 }
@@ -370,7 +370,7 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
 async fn sweep(shared: Arc<Shared>) {
     loop {
         aligned_timers::tick(SWEEP_PERIOD).await;
-        shared.lines.sweep(&shared.settings);
+        shared.connections.sweep(&shared.settings);
     }
 }
 

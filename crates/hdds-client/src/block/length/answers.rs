@@ -81,7 +81,8 @@ mod tests {
     fn all_cases() -> impl Iterator<Item = Answers> {
         let digits = |number: u64, base: u64| [0, 1, 2].map(|at| number / base.pow(at) % base);
         let lengths = (0..4_u64.pow(3)).map(move |it| digits(it, 4));
-        let lengths = lengths.filter(|it| it.iter().filter(|it| **it >= ACKNOWLEDGED).count() > 1);
+        let lengths = lengths
+            .filter(|lengths| lengths.iter().filter(|bytes| **bytes >= ACKNOWLEDGED).count() > 1);
         lengths.flat_map(move |lengths| {
             (0..3_u64.pow(3)).map(move |outcomes| {
                 let mut answers = Answers::of(3);

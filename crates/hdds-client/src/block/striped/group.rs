@@ -80,8 +80,8 @@ impl Fetches {
 
     /// Starts as many of these as it takes to have `count` of them done or running in time.
     fn start(&mut self, slices: &[Slice], count: usize) {
-        let is_expected = |it: &&Slice| {
-            self.data(it).is_some() || matches!(self.get(it), Some(Fetch::Running(_)))
+        let is_expected = |slice: &&Slice| {
+            self.data(slice).is_some() || matches!(self.get(slice), Some(Fetch::Running(_)))
         };
         let missing = count.saturating_sub(slices.iter().filter(is_expected).count());
         let new: Vec<Slice> =

@@ -58,8 +58,10 @@ impl BlockDiff {
         let blocks = &own.block_merkle_tree;
         let is_here = |local_id: i64, chunk: &ChunkMerkleTree| {
             let found = blocks.binary_search_by_key(&local_id, BlockMerkleTree::block_id);
-            let is_sound = |it: &ChunkMerkleTree| {
-                it.offset == chunk.offset && it.length >= chunk.length && it.checksum_matches()
+            let is_sound = |candidate: &ChunkMerkleTree| {
+                candidate.offset == chunk.offset
+                    && candidate.length >= chunk.length
+                    && candidate.checksum_matches()
             };
             found.is_ok_and(|at| {
                 blocks[at].deleted() || blocks[at].chunk_merkle_tree.iter().any(is_sound)

@@ -111,9 +111,9 @@ impl Dispatcher {
             // Wait only for the entries that were acknowledged when the query came. Entries that a new leader truncates never were.
             let mut ends = FxHashMap::default();
             let is_applied = |group| {
-                progress(group).is_some_and(|it| {
-                    let end = *ends.entry(group).or_insert(it.acknowledged);
-                    it.has_applied(end.min(it.acknowledged))
+                progress(group).is_some_and(|log| {
+                    let end = *ends.entry(group).or_insert(log.acknowledged);
+                    log.has_applied(end.min(log.acknowledged))
                 })
             };
             if !Box::pin(self.await_backlog(id, now + WAIT_MAX, is_applied)).await {

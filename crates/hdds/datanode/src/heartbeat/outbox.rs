@@ -96,7 +96,8 @@ impl Mailbox {
 impl Mail {
     /// Returns `false` if an action for this pipeline is already queued.
     fn add_pipeline_action(&mut self, action: &PipelineAction) -> bool {
-        let pipeline = |it: &PipelineAction| it.close_pipeline.clone().map(|it| it.pipeline_id);
+        let pipeline =
+            |action: &PipelineAction| action.close_pipeline.clone().map(|close| close.pipeline_id);
         let is_new = self.pipeline_actions.iter().all(|known| pipeline(known) != pipeline(action));
         self.pipeline_actions.extend(is_new.then(|| action.clone()));
         is_new

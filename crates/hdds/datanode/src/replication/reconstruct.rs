@@ -78,8 +78,8 @@ impl Reconstruction {
             Ok(Replica { node: Address::from_wire(wire).context("a datanode has no id")?, index })
         };
         let read = |list: &[DatanodeDetailsAndReplicaIndexProto]| -> anyhow::Result<Vec<_>> {
-            let read = |it: &DatanodeDetailsAndReplicaIndexProto| {
-                replica(&it.datanode_details, it.replica_index.cast_unsigned())
+            let read = |datanode: &DatanodeDetailsAndReplicaIndexProto| {
+                replica(&datanode.datanode_details, datanode.replica_index.cast_unsigned())
             };
             list.iter().map(read).collect()
         };

@@ -45,8 +45,8 @@ impl Reconstruction {
         let mut sources = Sources::list(self, Some((own, !was_unhealthy))).await;
         let missed = sources.missed_deletions();
         let listed = sources.own.take().context("failed to list the blocks of the replica")?;
-        self.write(&container, move |store, it| {
-            store.accept_deletions_of_peer(it, &missed).map(drop)
+        self.write(&container, move |store, container| {
+            store.accept_deletions_of_peer(container, &missed).map(drop)
         })
         .await?;
         let mut repair = Repair { task: self, own, container: container.clone(), written };
@@ -90,8 +90,8 @@ impl Reconstruction {
             let (container_id, count) = (self.container, undecodable.len());
             tracing::info!(container = %container_id, repaired, undecodable = count, "repaired blocks in place");
             let verified = was_unhealthy && is_vouched_for;
-            self.write(&container, move |store, it| {
-                store.finish_rebuild(it, &undecodable, verified)
+            self.write(&container, move |store, container| {
+                store.finish_rebuild(container, &undecodable, verified)
             })
             .await?;
         }
@@ -141,8 +141,8 @@ impl Repair<'_> {
                 Err(cause) if holders.own.is_none() => {
                     if !chunks.is_empty() {
                         let local_id = block.local.0.cast_signed();
-                        task.write(&self.container, move |store, it| {
-                            store.discard_cells(it, local_id)
+                        task.write(&self.container, move |store, container| {
+                            store.discard_cells(container, local_id)
                         })
                         .await?;
                     }

@@ -44,8 +44,8 @@ impl Balancing {
     /// Returns these settings overridden by those in `proto`. Absent limits keep their value;
     /// absent lists become empty.
     pub fn with(&self, proto: &ContainerBalancerConfigurationProto) -> Self {
-        let unsigned = |number: Option<i64>, usual: u64| {
-            number.and_then(|number| u64::try_from(number).ok()).unwrap_or(usual)
+        let unsigned = |number: Option<i64>, default: u64| {
+            number.and_then(|number| u64::try_from(number).ok()).unwrap_or(default)
         };
         let words = |text: &Option<String>| text.as_deref().map_or_else(Vec::new, words);
         Self {

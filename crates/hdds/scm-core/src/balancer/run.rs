@@ -28,7 +28,7 @@ const TARGETS_MAX: usize = 100;
 /// The maximum containers of one datanode that are sorted by size as candidates for a move.
 const COMPARED_MAX: usize = 1_000;
 /// How long the list of datanodes sorted by utilization is cached.
-const FIELD_AGE_MAX: Millis = 1_000;
+const NODE_CACHE_AGE_MAX: Millis = 1_000;
 /// The maximum number of iterations whose statistics are kept.
 const REMEMBERED_MAX: usize = 100;
 
@@ -61,7 +61,7 @@ pub struct Run {
     /// The candidate containers of each source datanode, largest last.
     offers: BTreeMap<NodeIndex, Vec<ContainerId>>,
     /// The cached list of participating datanodes, fullest first, and when it was computed.
-    field: (Millis, Vec<Fullness>),
+    node_cache: (Millis, Vec<Fullness>),
     /// Whether the current iteration has stopped scheduling moves.
     is_full: bool,
 }
@@ -147,7 +147,7 @@ impl Core {
             iterations: VecDeque::from([first]),
             moves: BTreeMap::new(),
             offers: BTreeMap::new(),
-            field: (0, Vec::new()),
+            node_cache: (0, Vec::new()),
             is_full: false,
         });
     }
@@ -232,10 +232,11 @@ impl Core {
 
     /// Returns the participating datanodes, fullest first. Moves in progress count as completed.
     fn fullest(&self, run: &mut Run, now: Millis) -> Vec<Fullness> {
-        if !run.field.1.is_empty() && now.saturating_sub(run.field.0) < FIELD_AGE_MAX {
-            return std::mem::take(&mut run.field.1);
+        if !run.node_cache.1.is_empty() && now.saturating_sub(run.node_cache.0) < NODE_CACHE_AGE_MAX
+        {
+            return std::mem::take(&mut run.node_cache.1);
         }
-        run.field.0 = now;
+        run.node_cache.0 = now;
         let mut nodes: Vec<Fullness> =
             self.nodes.iter().filter(|node| run.takes(node)).map(fullness).collect();
         let mut coming: FxHashMap<NodeIndex, i64> = FxHashMap::default();
@@ -256,7 +257,7 @@ impl Core {
     fn schedule(&mut self, run: &mut Run, now: Millis) -> bool {
         let mut nodes = self.fullest(run, now);
         let goes_on = self.schedule_some(run, &mut nodes, now);
-        run.field.1 = nodes;
+        run.node_cache.1 = nodes;
         goes_on
     }
 

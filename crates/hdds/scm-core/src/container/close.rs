@@ -24,11 +24,14 @@ impl Core {
     /// Containers that have lost a replica, or have a corrupt one, and must close before it can be replaced.
     pub fn degraded_closing_containers(&self) -> usize {
         let closing = self.leader.closing.keys().filter_map(|id| self.ledger.container(*id));
-        let is_degraded = |it: &&Container| {
-            let intact =
-                it.replicas.iter().filter(|it| it.state != ReplicaState::Unhealthy).count();
-            it.state == ContainerState::Closing
-                && (1..it.replication.required_nodes()).contains(&intact)
+        let is_degraded = |container: &&Container| {
+            let intact = container
+                .replicas
+                .iter()
+                .filter(|replica| replica.state != ReplicaState::Unhealthy)
+                .count();
+            container.state == ContainerState::Closing
+                && (1..container.replication.required_nodes()).contains(&intact)
         };
         closing.filter(is_degraded).count()
     }

@@ -138,9 +138,21 @@ impl Replica {
     /// Whether two reports of a replica differ in a way that the replication manager may need to
     /// act on.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
-        let facts = |it: &Self| {
-            let content = (it.sequence, it.tail, it.log_term, it.checksum, it.has_extra_blocks);
-            (it.state, it.index, it.empty, content, it.has_extra_blocks && it.has_pending_deletions)
+        let facts = |replica: &Self| {
+            let content = (
+                replica.sequence,
+                replica.tail,
+                replica.log_term,
+                replica.checksum,
+                replica.has_extra_blocks,
+            );
+            (
+                replica.state,
+                replica.index,
+                replica.empty,
+                content,
+                replica.has_extra_blocks && replica.has_pending_deletions,
+            )
         };
         // Erasure-coded replicas have no sequence id, and are compared by their blocks.
         let blocks = |it: &Self| (it.keys, it.has_pending_deletions, it.undecodable);

@@ -261,8 +261,9 @@ impl Core {
             }
         };
         let others = self.nodes.len() - serving;
-        let needs_them = |it: &&Container| {
-            it.state != ContainerState::Deleted && least(it.replication) > serving - going
+        let needs_them = |container: &&Container| {
+            container.state != ContainerState::Deleted
+                && least(container.replication) > serving - going
         };
         let mut containers =
             self.ledger.containers_from(ContainerId(0)).filter(needs_them).peekable();

@@ -40,8 +40,9 @@ impl Core {
         self.find_stragglers(now);
         let members = self.choose_substitute(THREE, |node| self.is_able(node));
         let ids: Vec<_> = members.iter().filter_map(|member| self.nodes.id(*member)).collect();
-        let is_same = |it: &Pipeline| {
-            it.members.len() == ids.len() && ids.iter().all(|id| it.members.contains(id))
+        let is_same = |pipeline: &Pipeline| {
+            pipeline.members.len() == ids.len()
+                && ids.iter().all(|id| pipeline.members.contains(id))
         };
         if self.unclosed_pipelines().any(is_same) {
             return;
@@ -65,9 +66,9 @@ impl Core {
         replication: ReplicationConfig,
         now: Millis,
     ) -> bool {
-        let is_opening = |it: &Pipeline| {
-            (it.state, it.replication) == (PipelineState::Allocated, replication)
-                && !self.is_stalled(it, now)
+        let is_opening = |pipeline: &Pipeline| {
+            (pipeline.state, pipeline.replication) == (PipelineState::Allocated, replication)
+                && !self.is_stalled(pipeline, now)
         };
         if self.is_pipeline_coming(replication) || self.ledger.pipelines().any(is_opening) {
             return true;
@@ -96,17 +97,17 @@ impl Core {
         let mut extra = std::mem::take(&mut self.leader.substitutes.extra);
         extra.retain(|id| self.is_coming(*id) || self.exceeds_limit(*id));
         let is_replaced = |id: PipelineId| {
-            self.viable_pipelines(now).any(|it| {
-                it.id != id
-                    && it.state == PipelineState::Open
-                    && it.is_healthy()
-                    && !it.is_degraded()
+            self.viable_pipelines(now).any(|other| {
+                other.id != id
+                    && other.state == PipelineState::Open
+                    && other.is_healthy()
+                    && !other.is_degraded()
             })
         };
         // Close one substitute at a time, since each of two would count as the replacement of the other.
-        let needless = self.unclosed_pipelines().find(|it| match it.is_degraded() {
-            true => !self.rules.degraded_pipelines || is_replaced(it.id),
-            false => extra.contains(&it.id) && is_replaced(it.id),
+        let needless = self.unclosed_pipelines().find(|pipeline| match pipeline.is_degraded() {
+            true => !self.rules.degraded_pipelines || is_replaced(pipeline.id),
+            false => extra.contains(&pipeline.id) && is_replaced(pipeline.id),
         });
         if let Some((id, is_degraded)) = needless.map(|it| (it.id, it.is_degraded())) {
             self.note(format!("closing substitute pipeline {id}: it is no longer needed"));
@@ -130,10 +131,10 @@ impl Core {
     /// Whether a pipeline with this config is being created, and can be expected to open.
     pub(crate) fn is_pipeline_opening(&self, replication: ReplicationConfig, now: Millis) -> bool {
         self.is_pipeline_coming(replication)
-            || self.ledger.pipelines().any(|it| {
-                it.state == PipelineState::Allocated
-                    && it.replication == replication
-                    && self.is_viable(it, now)
+            || self.ledger.pipelines().any(|pipeline| {
+                pipeline.state == PipelineState::Allocated
+                    && pipeline.replication == replication
+                    && self.is_viable(pipeline, now)
             })
     }
 
@@ -157,8 +158,9 @@ impl Core {
 
     pub(super) fn find_stragglers(&mut self, now: Millis) {
         let stalled = self.ledger.pipelines().filter(|it| self.is_stalled(it, now));
-        let missing =
-            stalled.flat_map(|it| it.members.iter().filter(|id| !it.reported.contains(id)));
+        let missing = stalled.flat_map(|pipeline| {
+            pipeline.members.iter().filter(|id| !pipeline.reported.contains(id))
+        });
         self.leader.substitutes.stragglers = missing.copied().collect();
     }
 

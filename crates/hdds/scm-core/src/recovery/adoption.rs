@@ -95,8 +95,8 @@ impl Ledger {
         calls.extend(self.doubt_kept(now));
         let open =
             self.containers_from(ContainerId(0)).filter(|it| it.state == ContainerState::Open);
-        calls.extend(open.map(|it| ReplicatedCall::UpdateContainerState {
-            id: it.id,
+        calls.extend(open.map(|container| ReplicatedCall::UpdateContainerState {
+            id: container.id,
             event: ContainerEvent::Finalize,
             sequence: 0,
         }));

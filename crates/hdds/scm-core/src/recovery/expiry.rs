@@ -52,19 +52,19 @@ pub(super) fn unprotect(
 
 fn expire_states(state: &mut State, before_ms: u64, now_ms: u64) {
     let (all, window_ms) = (state.protections.clone(), longest_window(state));
-    let is_needed = |it: &Protection| match it.from_ms {
-        _ if it.is_backup() => true,
+    let is_needed = |protection: &Protection| match protection.from_ms {
+        _ if protection.is_backup() => true,
         _ if before_ms == now_ms => false,
         // A deletion whose blocks must stay longer has added another protection of the window.
-        None => it.until_ms.saturating_sub(window_ms) > before_ms,
+        None => protection.until_ms.saturating_sub(window_ms) > before_ms,
         Some(_) => {
             let has_the_rest = |later: &Protection| {
-                later.id > it.id
-                    && later.since_ms >= it.since_ms
-                    && later.until_ms >= it.until_ms
+                later.id > protection.id
+                    && later.since_ms >= protection.since_ms
+                    && later.until_ms >= protection.until_ms
                     && later.from_ms.is_some_and(|from_ms| from_ms <= before_ms)
             };
-            it.since_ms > before_ms && !all.iter().any(has_the_rest)
+            protection.since_ms > before_ms && !all.iter().any(has_the_rest)
         }
     };
     state.kept_since_ms = Some(retained_since(state, now_ms));

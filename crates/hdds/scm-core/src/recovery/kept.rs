@@ -32,9 +32,10 @@ pub(super) fn expiry_paused_since(state: &State) -> Option<u64> {
 impl Core {
     pub(super) fn kept(&self, state: &State, now: Millis) -> Kept {
         let expires = expiry_paused_since(state).is_none();
-        let protected = |it: &Protection| {
-            let (to_ms, expires_ms) = (Some(it.since_ms), expires.then_some(it.until_ms));
-            Some(KeptSpan { from_ms: it.from_ms?, to_ms, expires_ms })
+        let protected = |protection: &Protection| {
+            let (to_ms, expires_ms) =
+                (Some(protection.since_ms), expires.then_some(protection.until_ms));
+            Some(KeptSpan { from_ms: protection.from_ms?, to_ms, expires_ms })
         };
         let held = held_since(state).map(|from_ms| KeptSpan { from_ms, ..KeptSpan::default() });
         let spans = (state.protections.iter().filter_map(protected).chain(held))

@@ -78,8 +78,9 @@ impl Ledger {
         let mut state = State::decode(stored).unwrap_or_else(on_hold);
         state.holds.extend(self.own_hold());
         let (now_ms, paused_ms) = (self.earliest_wall(now), kept::expiry_paused_since(&state));
-        state.protections.retain(|it| {
-            it.from_ms.and(paused_ms).map_or(now_ms, |ms| ms.min(now_ms)) < it.until_ms
+        state.protections.retain(|protection| {
+            protection.from_ms.and(paused_ms).map_or(now_ms, |ms| ms.min(now_ms))
+                < protection.until_ms
         });
         state
     }

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::examine::{Copies, Held, SURPLUS, matches_state, victim_rank};
+use super::examine::{AssessedReplica, Copies, SURPLUS, matches_state, victim_rank};
 use super::{Copying, DeleteReason, Health, Plan, Step};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{NodeIndex, Rack};
@@ -28,7 +28,7 @@ impl Core {
         }
         // If no good replica is left, the corrupt or stale ones are kept at the required number.
         let only_corrupt = !copies.iter().any(|copy| copy.good);
-        let counts = |copy: &&Held<'_>| copy.counts && !copy.doomed;
+        let counts = |copy: &&AssessedReplica<'_>| copy.counts && !copy.doomed;
         let wanted = container.replication.required_nodes();
         let serving = copies.iter().filter(counts).filter(|copy| copy.serves()).count();
         let resting = copies.iter().filter(counts).filter(|copy| copy.rests()).count();
@@ -79,7 +79,7 @@ impl Core {
     /// Finds a replica on a datanode that is being decommissioned and that no remaining replica
     /// supersedes.
     fn irreplaceable(&self, container: &Container, copies: &Copies<'_>) -> Option<NodeIndex> {
-        let stays = |copy: &&Held<'_>| (copy.serves() || copy.rests()) && !copy.doomed;
+        let stays = |copy: &&AssessedReplica<'_>| (copy.serves() || copy.rests()) && !copy.doomed;
         let is_replaced = |own: &Replica| {
             copies.iter().filter(stays).map(|copy| copy.replica).any(|other| {
                 // A corrupt replica's checksum may change when it is replicated.
@@ -126,7 +126,7 @@ impl Core {
         if copies.iter().any(|copy| copy.doomed) {
             return None;
         }
-        let is_spare = |copy: &&Held<'_>| {
+        let is_spare = |copy: &&AssessedReplica<'_>| {
             let reason = DeleteReason::MakesRoom(copy.replica.node);
             !copy.counts && copy.can_go() && self.check_deletion(container, copies, reason).is_ok()
         };
@@ -155,10 +155,10 @@ impl Core {
         };
         plan.urgency = SURPLUS;
         let only_corrupt = !copies.iter().any(|copy| copy.good);
-        let is_right = |copy: &Held<'_>| {
+        let is_right = |copy: &AssessedReplica<'_>| {
             copy.counts && (only_corrupt || matches_state(container.state, copy.replica.state))
         };
-        let can_go = |copy: &Held<'_>| {
+        let can_go = |copy: &AssessedReplica<'_>| {
             copy.can_go() || planted!(self, SilentCopiesCount) && copy.serves() && !copy.doomed
         };
         let mut candidates: Copies<'_> =

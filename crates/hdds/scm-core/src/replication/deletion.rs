@@ -3,7 +3,7 @@
 
 use hdds_types::{ContainerEvent, ContainerId, ContainerState, ReplicationConfig};
 
-use super::examine::{Copies, Held, matches_state};
+use super::examine::{AssessedReplica, Copies, matches_state};
 use super::manager::Outcome;
 use super::{Kind, PendingOp};
 use crate::ledger::{Container, Replica};
@@ -189,7 +189,7 @@ impl Core {
         &self,
         container: &Container,
         copies: &Copies<'_>,
-        victim: &Held<'_>,
+        victim: &AssessedReplica<'_>,
         least: usize,
         needs_good: bool,
     ) -> Checked {
@@ -214,7 +214,7 @@ impl Core {
         {
             return Err("no healthy replica can replace it");
         }
-        let supersedes = |copy: &Held<'_>| {
+        let supersedes = |copy: &AssessedReplica<'_>| {
             let may_vouch = copy.good || copy.replica.is_sound() || !needs_good;
             may_vouch && copy.replica.supersedes(victim.replica, container)
         };
@@ -253,7 +253,7 @@ impl Core {
         // become empty since.
         let was_restored = container.state == ContainerState::QuasiClosed
             && container.closed_sequence == Some(container.sequence);
-        let is_empty = |copy: &Held<'_>| {
+        let is_empty = |copy: &AssessedReplica<'_>| {
             let is_stale = container.state == ContainerState::Closed
                 && copy.replica.is_settled()
                 && copy.replica.sequence <= container.sequence;
@@ -264,7 +264,7 @@ impl Core {
                 && (is_stale || is_final && matches_state(container.state, copy.replica.state))
                 && copy.node.is_alive()
         };
-        let is_complete = |Held { replica, .. }: &Held<'_>| {
+        let is_complete = |AssessedReplica { replica, .. }: &AssessedReplica<'_>| {
             let sequence = if was_restored { replica.last_sequence() } else { replica.sequence };
             matches_state(container.state, replica.state)
                 && (sequence == container.sequence || is_coded)

@@ -4,7 +4,7 @@
 use hdds_types::{ContainerId, ReplicationConfig};
 use smallvec::SmallVec;
 
-use super::examine::{Copies, Held};
+use super::examine::{AssessedReplica, Copies};
 use super::manager::Outcome;
 use super::{Health, Kind, PendingOp, Plan, Step};
 use crate::ledger::Container;
@@ -51,30 +51,30 @@ impl Core {
         }
         let able = || copies.iter().filter(|copy| copy.can_send() && copy.replica.is_settled());
         let peers = || able().filter(|copy| !copy.replica.is_in_doubt());
-        let any_pair = |is_so: &dyn Fn(&Held<'_>, &Held<'_>) -> bool| {
+        let any_pair = |is_so: &dyn Fn(&AssessedReplica<'_>, &AssessedReplica<'_>) -> bool| {
             able().any(|one| peers().any(|other| is_so(one, other)))
         };
-        let is_twin = |one: &Held<'_>, other: &Held<'_>| {
+        let is_twin = |one: &AssessedReplica<'_>, other: &AssessedReplica<'_>| {
             one.counts
                 && other.counts
                 && !one.replica.is_in_doubt()
                 && one.replica.sequence == other.replica.sequence
         };
         let is_deleting = self.is_deletion_under_way(container);
-        let has_more = |one: &Held<'_>, other: &Held<'_>| {
+        let has_more = |one: &AssessedReplica<'_>, other: &AssessedReplica<'_>| {
             is_twin(one, other)
                 && one.replica.has_extra_blocks
                 && !one.replica.has_pending_deletions
                 && one.replica.keys > other.replica.keys
         };
-        let is_unique = |copy: &Held<'_>| {
+        let is_unique = |copy: &AssessedReplica<'_>| {
             let mut better = able().filter(|it| it.good).peekable();
             !copy.good
                 && better.peek().is_some()
                 && !better.any(|it| it.replica.supersedes(copy.replica, container))
         };
         let is_undecided = self.is_undecided(container, copies);
-        let cannot_be_ordered = |tail: &Held<'_>, prefix: &Held<'_>| {
+        let cannot_be_ordered = |tail: &AssessedReplica<'_>, prefix: &AssessedReplica<'_>| {
             is_undecided
                 && !tail.replica.covers(prefix.replica)
                 && !(prefix.replica.is_sound() && prefix.replica.covers(tail.replica))

@@ -17,7 +17,7 @@ use hdds_types::{ContainerState, Ec};
 use smallvec::SmallVec;
 
 use super::deletion::Permit;
-use super::examine::{Copies, Held, SURPLUS, victim_rank};
+use super::examine::{AssessedReplica, Copies, SURPLUS, victim_rank};
 use super::reconstruction::Sources;
 use super::{Copying, DeleteReason, Health, Kind, Plan, Reconstruction, Step};
 use crate::ledger::{Container, Replica, ReplicaState};
@@ -75,7 +75,10 @@ fn indexes(ec: Ec) -> impl Iterator<Item = u8> {
     (1..=u8::MAX).take((ec.data + ec.parity) as usize)
 }
 
-fn healthy<'a, 'b>(copies: &'a Copies<'b>, index: u8) -> impl Iterator<Item = &'a Held<'b>> {
+fn healthy<'a, 'b>(
+    copies: &'a Copies<'b>,
+    index: u8,
+) -> impl Iterator<Item = &'a AssessedReplica<'b>> {
     copies.iter().filter(move |copy| copy.replica.index == index && copy.good && !copy.doomed)
 }
 
@@ -128,8 +131,9 @@ impl Core {
         if !plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_))) {
             self.plan_repairs(container, (ec, copies), &to_verify, now, plan);
         }
-        let is_undecodable =
-            |it: &Held<'_>| it.replica.undecodable > 0 && states.lost.contains(&it.replica.index);
+        let is_undecodable = |copy: &AssessedReplica<'_>| {
+            copy.replica.undecodable > 0 && states.lost.contains(&copy.replica.index)
+        };
         if readable + states.corrupt < data {
             plan.health = Health::Missing;
             plan.obstacle = Some("fewer replica indexes are left than it has data blocks");
@@ -162,12 +166,12 @@ impl Core {
         now: Millis,
     ) -> bool {
         let (copies, own) = (self.copies_of(container, now), container.replica(node));
-        let replaces = |it: &Held<'_>, own: &Replica| match it.replica.state {
-            ReplicaState::Closed => it.good,
+        let replaces = |other: &AssessedReplica<'_>, own: &Replica| match other.replica.state {
+            ReplicaState::Closed => other.good,
             ReplicaState::Unhealthy => {
                 !own.is_sound()
-                    && it.replica.keys >= own.keys
-                    && self.is_verified(container, &copies, it, true)
+                    && other.replica.keys >= own.keys
+                    && self.is_verified(container, &copies, other, true)
             }
             _ => false,
         };
@@ -193,9 +197,9 @@ impl Core {
             indexes(ec).filter_map(|index| Some((index, source(&copies, index)?))).collect();
         let readable = copies.iter().filter(|copy| copy.is_readable());
         let mut others: Vec<_> = readable.map(|it| (it.replica.index, it.replica.node)).collect();
-        others.retain(|it| {
-            !healthy.contains(it)
-                && indexes(ec).any(|index| index == it.0)
+        others.retain(|source| {
+            !healthy.contains(source)
+                && indexes(ec).any(|index| index == source.0)
                 && !planted!(self, CorruptReplicasAreNoSources)
         });
         Sources { healthy, others }
@@ -212,8 +216,9 @@ impl Core {
     ) {
         let mut missing = states.lost.clone();
         missing.retain(|index| {
-            let is_repaired =
-                |it: &Held<'_>| it.replica.index == *index && self.awaits_repair(container, it);
+            let is_repaired = |copy: &AssessedReplica<'_>| {
+                copy.replica.index == *index && self.awaits_repair(container, copy)
+            };
             !self.is_index_coming(container, *index) && !copies.iter().any(is_repaired)
         });
         if missing.is_empty() {
@@ -276,7 +281,8 @@ impl Core {
         if most < 2 || !self.nodes.usable_by_rack().any(has_place) {
             return None;
         }
-        let is_crowded = |it: &&Held<'_>| replicas_in(&states.racks, it.node.rack) == most;
+        let is_crowded =
+            |it: &&AssessedReplica<'_>| replicas_in(&states.racks, it.node.rack) == most;
         let movable = copies.iter().filter(|copy| copy.good && copy.can_go());
         movable.filter(is_crowded).map(|copy| copy.replica.index).min()
     }
@@ -292,7 +298,7 @@ impl Core {
         to_verify: &mut Unverified,
         plan: &mut Plan,
     ) -> bool {
-        let has_twin = |copy: &&Held<'_>| {
+        let has_twin = |copy: &&AssessedReplica<'_>| {
             let mut twins = healthy(copies, copy.replica.index);
             copy.serves() && twins.any(|it| it.replica.node != copy.replica.node && it.serves())
         };
@@ -334,7 +340,7 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
-        victim: &Held<'_>,
+        victim: &AssessedReplica<'_>,
         makes_room: bool,
     ) -> Result<Permit, &'static str> {
         let Replica { node, index, .. } = *victim.replica;
@@ -350,7 +356,7 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
-        victim: &Held<'_>,
+        victim: &AssessedReplica<'_>,
         makes_room: bool,
     ) -> Result<Unverified, &'static str> {
         let Replica { node, index, keys, .. } = *victim.replica;
@@ -359,8 +365,8 @@ impl Core {
                 "the container is not closed, or the datanode is not healthy and in service",
             );
         }
-        let is_unverified = |it: &&Held<'_>| {
-            self.is_repairable(it) && !self.is_verified(container, copies, it, true)
+        let is_unverified = |copy: &&AssessedReplica<'_>| {
+            self.is_repairable(copy) && !self.is_verified(container, copies, copy, true)
         };
         let sources = self.sources(ec, copies, Some(node)).healthy;
         if makes_room {
@@ -376,7 +382,8 @@ impl Core {
             if victim.replica.empty || planted!(self, CorruptReplicaMakesRoom) {
                 return Ok(Unverified::new());
             }
-            let is_source = |it: &&Held<'_>| sources.contains(&(it.replica.index, it.replica.node));
+            let is_source =
+                |it: &&AssessedReplica<'_>| sources.contains(&(it.replica.index, it.replica.node));
             let unverified = copies.iter().filter(is_source).filter(is_unverified);
             return (sources.len() > ec.data as usize)
                 .then(|| unverified.map(|it| it.replica.node).collect())
@@ -391,11 +398,11 @@ impl Core {
             is_whole && victim.replica.delete_transaction < container.delete_transaction;
         let most = others().map(|it| it.replica.keys).max().unwrap_or(0);
         let least = if has_missed_deletions { most.min(keys) } else { keys };
-        let replaces = |it: &&Held<'_>| {
-            it.replica.node != node
-                && it.can_go()
-                && is_closed(it.replica)
-                && it.replica.keys >= least
+        let replaces = |other: &&AssessedReplica<'_>| {
+            other.replica.node != node
+                && other.can_go()
+                && is_closed(other.replica)
+                && other.replica.keys >= least
         };
         let twin = healthy(copies, index).filter(replaces).min_by_key(is_unverified);
         let twin = twin.ok_or("no other replica in service is known to hold its index")?;

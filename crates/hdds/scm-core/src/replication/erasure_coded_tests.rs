@@ -340,8 +340,8 @@ fn a_decommissioning_datanode_stays_until_its_index_is_closed_elsewhere() {
     let commands = turn(&mut world);
     assert!(reconstructions(&commands).is_empty() && deletions(&commands).is_empty());
     assert_eq!(copies(&commands), [(2, 7)]);
-    let index = |(_, it): &(u8, ScmCommandProto)| {
-        it.replicate_container_command_proto.as_ref()?.replica_index
+    let index = |(_, command): &(u8, ScmCommandProto)| {
+        command.replicate_container_command_proto.as_ref()?.replica_index
     };
     assert_eq!(commands.iter().find_map(index), Some(2));
     assert_eq!(task_of(&world, 2), OperationalState::Decommissioning);
@@ -442,7 +442,7 @@ fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() 
             for (sources, targets) in reconstructions(&commands) {
                 if sources
                     .iter()
-                    .filter(|it| disks.get(it).is_some_and(|it| it.1 == State::Closed))
+                    .filter(|source| disks.get(source).is_some_and(|disk| disk.1 == State::Closed))
                     .count()
                     >= 3
                 {

@@ -99,7 +99,7 @@ impl Plan {
 
 /// A replica with its datanode, and the replication manager's assessment of it.
 #[derive(Clone, Copy)]
-pub(super) struct Held<'a> {
+pub(super) struct AssessedReplica<'a> {
     pub replica: &'a Replica,
     pub node: &'a Node,
     /// Whether a delete command for the replica is pending.
@@ -111,9 +111,9 @@ pub(super) struct Held<'a> {
     pub counts: bool,
 }
 
-pub(super) type Copies<'a> = SmallVec<[Held<'a>; 4]>;
+pub(super) type Copies<'a> = SmallVec<[AssessedReplica<'a>; 4]>;
 
-impl Held<'_> {
+impl AssessedReplica<'_> {
     /// Whether the replica's datanode is in service.
     pub fn serves(&self) -> bool {
         self.node.operational == OperationalState::InService
@@ -195,8 +195,9 @@ impl Core {
         copies: &Copies<'_>,
         now: Millis,
     ) -> Option<PipelineId> {
-        let is_open =
-            |copy: &Held<'_>| copy.replica.is_open() && copy.node.health == NodeHealth::Healthy;
+        let is_open = |copy: &AssessedReplica<'_>| {
+            copy.replica.is_open() && copy.node.health == NodeHealth::Healthy
+        };
         if container.state == ContainerState::Open || !copies.iter().any(is_open) {
             return None;
         }
@@ -245,7 +246,7 @@ impl Core {
             let is_lost = node.health == NodeHealth::Dead
                 && node.operational != OperationalState::InMaintenance;
             let doomed = |op: &PendingOp| op.kind == Kind::Delete && op.node == replica.node;
-            (!is_lost || planted!(self, DeadCopiesCount)).then(|| Held {
+            (!is_lost || planted!(self, DeadCopiesCount)).then(|| AssessedReplica {
                 replica,
                 node,
                 doomed: ops.iter().any(doomed) && !planted!(self, DoomedCopiesCount),
@@ -347,7 +348,7 @@ impl Core {
     /// Whether the replica on this datanode is needed until a close is reported: its own, or that of a replica that is counted on.
     pub(crate) fn awaits_close(&self, container: &Container, node: NodeIndex, now: Millis) -> bool {
         let copies = self.copies_of(container, now);
-        let is_open = |copy: &Held<'_>| {
+        let is_open = |copy: &AssessedReplica<'_>| {
             copy.replica.is_open()
                 && (copy.good || copy.replica.node == node)
                 && copy.node.is_alive()

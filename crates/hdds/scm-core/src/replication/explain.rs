@@ -80,7 +80,7 @@ impl Core {
 
     fn explain_copies(&self, container: &Container, now: Millis) -> Vec<String> {
         let copies = self.copies_of(container, now);
-        let copy = |copy: &super::examine::Held<'_>| {
+        let copy = |copy: &super::examine::AssessedReplica<'_>| {
             let (replica, node) = (copy.replica, copy.node);
             let note = match (copy.good, copy.doomed) {
                 (_, true) => ", to be deleted",

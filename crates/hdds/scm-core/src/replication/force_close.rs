@@ -11,7 +11,7 @@ use hdds_types::{ContainerId, ContainerState, ReplicationConfig};
 use smallvec::SmallVec;
 
 use super::compare::matches_closed;
-use super::examine::{Copies, Held};
+use super::examine::{AssessedReplica, Copies};
 use super::{Kind, Plan, Step};
 use crate::container::NotComparable;
 use crate::ledger::{Container, Replica, ReplicaState};
@@ -83,7 +83,7 @@ impl Core {
                 && rivals.all(|other| replica.covers(other))
                 && settled().all(|other| other.sequence <= replica.last_sequence())
         };
-        let wins = |copy: &&Held<'_>| {
+        let wins = |copy: &&AssessedReplica<'_>| {
             let replica = copy.replica;
             let is_enough = has_all || was_closed && !replica.is_in_doubt();
             // Waiting for an empty replica saves no block, however far its log went.

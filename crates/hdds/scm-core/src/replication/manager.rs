@@ -30,9 +30,9 @@ const LAST_ROUNDS: usize = 8;
 /// The maximum containers for which commands are scheduled while SCM's lock is held.
 const PROCESSED_PER_STEP_MAX: usize = 20;
 /// A run over the queue stops after this many consecutive containers had to be deferred.
-const VAIN_MAX: usize = 2_000;
+const DEFERRED_IN_A_ROW_MAX: usize = 2_000;
 /// How long the list of replication targets is cached, plus 1 ms per datanode.
-const FIELD_AGE_MAX: Millis = 1_000;
+const TARGET_CACHE_AGE_MAX: Millis = 1_000;
 /// The limit on a datanode's pending replications until its replication speed is known.
 const COPIES_AT_FIRST: usize = 10;
 /// The fraction of the command timeout within which a datanode should finish all its pending
@@ -54,7 +54,7 @@ pub struct Manager {
     pub(super) reconciled: FxHashMap<ContainerId, Attempts>,
     pub(super) failures: FxHashMap<ContainerId, Failures>,
     pub(super) repairs: FxHashMap<ContainerId, Vec<RepairAttempts>>,
-    book: HealthIndex,
+    health_index: HealthIndex,
     /// The changed containers to check next, each with the datanodes that have just reported it.
     suspects: BTreeMap<ContainerId, SmallVec<[NodeIndex; 2]>>,
     /// The containers to recheck because the operational state of their datanode has changed.
@@ -64,7 +64,7 @@ pub struct Manager {
     /// The position of the current run over the `waiting` queue.
     turn: Option<(u8, ContainerId)>,
     /// The number of consecutive queued containers that had to be deferred.
-    vain: usize,
+    deferred_in_a_row: usize,
     /// The id at which the periodic pass over all containers continues.
     pass: Option<ContainerId>,
     pass_began: Option<Millis>,
@@ -74,9 +74,8 @@ pub struct Manager {
     moved: FxHashMap<ContainerId, NodeIndex>,
     /// The observed replication speed of each source datanode.
     paces: FxHashMap<NodeIndex, Pace>,
-    /// A cache of its creation time, the candidate targets, and the cluster's limit on pending
-    /// replications.
-    field: (Millis, Vec<Candidate>, usize),
+    /// When this cache was filled, the candidate targets, and the cluster's limit on pending replications.
+    target_cache: (Millis, Vec<Candidate>, usize),
 }
 
 /// The moving average of the time that a datanode takes to send one replica.
@@ -166,18 +165,18 @@ impl Default for Manager {
             reconciled: FxHashMap::default(),
             failures: FxHashMap::default(),
             repairs: FxHashMap::default(),
-            book: HealthIndex::default(),
+            health_index: HealthIndex::default(),
             suspects: BTreeMap::new(),
             reviews: VecDeque::new(),
             waiting: Waiting::default(),
             turn: None,
-            vain: 0,
+            deferred_in_a_row: 0,
             pass: None,
             pass_began: None,
             passed_ms: None,
             moved: FxHashMap::default(),
             paces: FxHashMap::default(),
-            field: (0, Vec::new(), 0),
+            target_cache: (0, Vec::new(), 0),
         }
     }
 }
@@ -200,7 +199,7 @@ impl Manager {
 
     /// Returns a container's health as of its last check.
     pub fn health(&self, id: ContainerId) -> Health {
-        self.book.of(id)
+        self.health_index.of(id)
     }
 
     /// Returns the containers that had this health at their last check, in ascending id order.
@@ -208,7 +207,7 @@ impl Manager {
         &self,
         health: Health,
     ) -> impl ExactSizeIterator<Item = ContainerId> + Clone {
-        self.book.with(health)
+        self.health_index.with(health)
     }
 
     /// Returns when the last pass over all containers ended, by the wall clock.
@@ -329,7 +328,7 @@ impl Core {
     fn look_at(&mut self, id: ContainerId, fresh: &[NodeIndex], now: Millis) {
         let Some(container) = self.ledger.container(id) else {
             self.replication.waiting.remove(id);
-            return self.replication.book.note(id, Health::Healthy);
+            return self.replication.health_index.note(id, Health::Healthy);
         };
         let plan = self.examine(container, fresh, now);
         if container.closed_sequence == Some(container.sequence) {
@@ -347,7 +346,7 @@ impl Core {
             waits |= !planned.at_once || self.take_step(id, planned, now) != Outcome::Done;
         }
         if !self.safe_mode.is_active() {
-            self.replication.book.note(id, plan.health);
+            self.replication.health_index.note(id, plan.health);
         }
         if waits && self.replicates(now) {
             self.replication.waiting.insert(id, plan.urgency);
@@ -432,13 +431,13 @@ impl Core {
         if self.replication.waiting.by_urgency.is_empty() {
             return false;
         }
-        let field = self.targets(now);
-        let goes_on = self.process_queue_with(&field, now);
-        self.replication.field.1 = field;
+        let candidates = self.targets(now);
+        let goes_on = self.process_queue_with(&candidates, now);
+        self.replication.target_cache.1 = candidates;
         goes_on
     }
 
-    fn process_queue_with(&mut self, field: &[Candidate], now: Millis) -> bool {
+    fn process_queue_with(&mut self, candidates: &[Candidate], now: Millis) -> bool {
         for _ in 0..PROCESSED_PER_STEP_MAX {
             let after = self.replication.turn.map_or(Bound::Unbounded, Bound::Excluded);
             let next = self
@@ -450,7 +449,7 @@ impl Core {
                 .copied();
             self.replication.turn = next;
             let Some(next) = next else { return false };
-            let (urgency, outcome) = self.process_container(next.1, field, now);
+            let (urgency, outcome) = self.process_container(next.1, candidates, now);
             self.replication.waiting.remove(next.1);
             if outcome != Outcome::Done {
                 self.replication.waiting.insert(next.1, urgency);
@@ -459,11 +458,11 @@ impl Core {
                 self.replication.turn = None;
                 return false;
             }
-            self.replication.vain =
-                if outcome == Outcome::Done { 0 } else { self.replication.vain + 1 };
-            if self.replication.vain >= VAIN_MAX {
+            self.replication.deferred_in_a_row =
+                if outcome == Outcome::Done { 0 } else { self.replication.deferred_in_a_row + 1 };
+            if self.replication.deferred_in_a_row >= DEFERRED_IN_A_ROW_MAX {
                 // The next run continues from this position in the queue.
-                self.replication.vain = 0;
+                self.replication.deferred_in_a_row = 0;
                 return false;
             }
         }
@@ -474,17 +473,19 @@ impl Core {
     fn process_container(
         &mut self,
         id: ContainerId,
-        field: &[Candidate],
+        candidates: &[Candidate],
         now: Millis,
     ) -> (u8, Outcome) {
         let Some(container) = self.ledger.container(id) else { return (0, Outcome::Done) };
         let Plan { health, steps, urgency, .. } = self.examine(container, &[], now);
-        self.replication.book.note(id, health);
+        self.replication.health_index.note(id, health);
         let mut outcome = Outcome::Done;
         for planned in &steps {
             let taken = match &planned.step {
-                Step::Copy(copying) => self.schedule_replications(id, copying, field, now),
-                Step::Reconstruct(wanted) => self.schedule_reconstruction(id, wanted, field, now),
+                Step::Copy(copying) => self.schedule_replications(id, copying, candidates, now),
+                Step::Reconstruct(wanted) => {
+                    self.schedule_reconstruction(id, wanted, candidates, now)
+                }
                 _ => self.take_step(id, planned, now),
             };
             match taken {
@@ -515,8 +516,8 @@ impl Core {
                 }
                 let container = self.ledger.container(id);
                 let pipeline = container.and_then(|container| container.pipeline);
-                let replica = container.and_then(|it| {
-                    it.replicas.iter().find(|replica| force && replica.node == node)
+                let replica = container.and_then(|container| {
+                    container.replicas.iter().find(|replica| force && replica.node == node)
                 });
                 let command = Command::CloseContainer {
                     container: id,
@@ -576,30 +577,30 @@ impl Core {
 
     /// Returns the datanodes that may receive replicas, in random order.
     fn targets(&mut self, now: Millis) -> Vec<Candidate> {
-        let (since, field, _) = &mut self.replication.field;
-        if !field.is_empty()
-            && now.saturating_sub(*since) < FIELD_AGE_MAX + self.nodes.len() as Millis
+        let (since, candidates, _) = &mut self.replication.target_cache;
+        if !candidates.is_empty()
+            && now.saturating_sub(*since) < TARGET_CACHE_AGE_MAX + self.nodes.len() as Millis
         {
-            return std::mem::take(field);
+            return std::mem::take(candidates);
         }
         let copies_max = self.copies_max();
-        self.replication.field = (now, Vec::new(), copies_max);
+        self.replication.target_cache = (now, Vec::new(), copies_max);
         let usable = self.nodes.iter().filter(|node| node.is_usable());
-        let mut field: Vec<Candidate> =
+        let mut candidates: Vec<Candidate> =
             usable.map(|node| Candidate::new(node, node.fullness())).collect();
-        self.rng.shuffle(&mut field);
-        field
+        self.rng.shuffle(&mut candidates);
+        candidates
     }
 
     pub(super) fn is_cluster_at_limit(&self) -> bool {
-        self.replication.pending.copies() >= self.replication.field.2
+        self.replication.pending.copies() >= self.replication.target_cache.2
     }
 
     fn schedule_replications(
         &mut self,
         id: ContainerId,
         copying: &Copying,
-        field: &[Candidate],
+        candidates: &[Candidate],
         now: Millis,
     ) -> Outcome {
         if self.is_backing_off(id, now) {
@@ -614,7 +615,7 @@ impl Core {
                 self.replication.totals.replications_deferred += 1;
                 return Outcome::Later;
             };
-            let Some(target) = self.preferred_target(id, copying, field) else {
+            let Some(target) = self.preferred_target(id, copying, candidates) else {
                 self.replication.totals.partial_replications += u64::from(sent > 0);
                 // Wait for pending replications first: until then, the corrupt replica may be the
                 // second instance of some block.
@@ -694,10 +695,10 @@ impl Core {
         let limit = |index: NodeIndex| {
             let progress =
                 self.nodes.at(index).and_then(|node| self.leader.decommissions.get(&node.id));
-            let usual = self.rules.copies_per_node_max;
+            let configured = self.rules.copies_per_node_max;
             let is_far =
-                progress.is_some_and(|progress| progress.lacking.len() > LAST_ROUNDS * usual);
-            let most = usual * if is_far { 2 } else { 1 };
+                progress.is_some_and(|progress| progress.lacking.len() > LAST_ROUNDS * configured);
+            let most = configured * if is_far { 2 } else { 1 };
             most.min(self.in_time(index))
         };
         let sending = |index: &NodeIndex| self.replication.pending.sending(*index);
@@ -731,7 +732,7 @@ impl Core {
         &self,
         id: ContainerId,
         copying: &Copying,
-        field: &[Candidate],
+        candidates: &[Candidate],
         avoids_failed: bool,
     ) -> Option<NodeIndex> {
         let container = self.ledger.container(id)?;
@@ -754,8 +755,8 @@ impl Core {
         let known = known.filter(|_| !planted!(self, CopiesGoToAnyRack));
         let beside: SmallVec<[_; 4]> = known.collect();
         // Each container starts at a different position in the list, to spread the targets.
-        let start = (id.0 as usize).wrapping_mul(31) % field.len().max(1);
-        let candidates = field.iter().cycle().skip(start).take(field.len()).filter(fits);
+        let start = (id.0 as usize).wrapping_mul(31) % candidates.len().max(1);
+        let fitting = candidates.iter().cycle().skip(start).take(candidates.len()).filter(fits);
         let wanted = Wanted {
             count: 1,
             beside: &beside,
@@ -767,12 +768,12 @@ impl Core {
             // A replica that only adds a rack is useless elsewhere, so it waits for a silent datanode.
             let strict = copying.beside.len() >= container.replication.required_nodes()
                 && self.nodes.iter().any(|node| node.is_usable() && node.is_unresponsive());
-            return choose(candidates, Wanted { strict, ..wanted }).first().copied();
+            return choose(fitting, Wanted { strict, ..wanted }).first().copied();
         }
         // An EC replica whose datanode stays in service moves only to a less crowded rack.
         let mut sources = copying.sources.iter().filter_map(|source| self.nodes.at(*source));
         let strict = sources.any(Node::is_usable);
-        scatter(candidates, Wanted { strict, ..wanted }).first().copied()
+        scatter(fitting, Wanted { strict, ..wanted }).first().copied()
     }
 }
 

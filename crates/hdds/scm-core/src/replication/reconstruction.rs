@@ -42,7 +42,7 @@ impl Core {
         &mut self,
         id: ContainerId,
         wanted: &Reconstruction,
-        field: &[Candidate],
+        candidates: &[Candidate],
         now: Millis,
     ) -> Outcome {
         if self.is_backing_off(id, now) {
@@ -51,7 +51,7 @@ impl Core {
         if self.is_cluster_at_limit() {
             return Outcome::Full;
         }
-        let targets = self.choose_targets(id, wanted, field);
+        let targets = self.choose_targets(id, wanted, candidates);
         if targets.is_empty() {
             if let Some(node) = wanted.spare.filter(|_| !self.is_being_copied(id)) {
                 self.delete(id, DeleteReason::MakesRoom(node), now);
@@ -93,16 +93,16 @@ impl Core {
         &self,
         id: ContainerId,
         wanted: &Reconstruction,
-        field: &[Candidate],
+        candidates: &[Candidate],
     ) -> Vec<NodeIndex> {
-        let (mut field, mut targets) = (field.to_vec(), Vec::new());
-        field.retain(|it| !wanted.needs_other_sources || self.repairs_cells(it.node));
+        let (mut candidates, mut targets) = (candidates.to_vec(), Vec::new());
+        candidates.retain(|it| !wanted.needs_other_sources || self.repairs_cells(it.node));
         let (sources, beside) = (SmallVec::new(), wanted.beside.clone());
         let mut next = Copying { sources, index: 0, count: 1, beside, spare: None };
         for index in &wanted.missing {
             next.index = *index;
-            let Some(target) = self.preferred_target(id, &next, &field) else { break };
-            field.retain(|candidate| candidate.node != target);
+            let Some(target) = self.preferred_target(id, &next, &candidates) else { break };
+            candidates.retain(|candidate| candidate.node != target);
             next.beside.extend(self.nodes.at(target).map(|node| node.rack));
             targets.push(target);
         }

@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 use hdds_types::{ContainerId, ContainerState, Ec};
 use rustc_hash::FxHasher;
 
-use super::examine::{Copies, Held};
+use super::examine::{AssessedReplica, Copies};
 use super::manager::Outcome;
 use super::reconstruction::Sources;
 use super::{Kind, PendingOp, Plan, Step};
@@ -63,7 +63,7 @@ pub(super) struct RepairAttempts {
 /// Hashes the reports of the readable replicas. The hash changes when another repair might have a
 /// different result.
 fn fingerprint(copies: &Copies<'_>) -> u64 {
-    let of = |Held { replica, .. }: &Held<'_>| {
+    let of = |AssessedReplica { replica, .. }: &AssessedReplica<'_>| {
         let mut hasher = FxHasher::default();
         (replica.node, replica.index, replica.is_sound(), replica.keys).hash(&mut hasher);
         // Mixed, since the sum of the hashes must not be linear in the numbers of blocks.
@@ -73,7 +73,7 @@ fn fingerprint(copies: &Copies<'_>) -> u64 {
     copies.iter().filter(|copy| copy.is_readable()).map(of).fold(0, u64::wrapping_add)
 }
 
-impl Held<'_> {
+impl AssessedReplica<'_> {
     /// Whether the replica accepts no more writes and its datanode can serve it.
     pub(super) fn is_readable(&self) -> bool {
         self.can_send() && self.replica.is_settled()
@@ -111,13 +111,13 @@ impl Core {
     }
 
     /// Whether the replica's datanode supports in-place repair.
-    pub(super) fn is_repairable(&self, copy: &Held<'_>) -> bool {
+    pub(super) fn is_repairable(&self, copy: &AssessedReplica<'_>) -> bool {
         copy.node.repairs_cells
             && !planted!(self, CorruptReplicaMakesRoom | CorruptReplicasAreNoSources)
     }
 
     /// Whether a repair in place can be expected to give this replica all that a reconstruction would.
-    pub(super) fn awaits_repair(&self, container: &Container, copy: &Held<'_>) -> bool {
+    pub(super) fn awaits_repair(&self, container: &Container, copy: &AssessedReplica<'_>) -> bool {
         let is_running = self.is_pending(container.id, copy.replica.node, Kind::Repair);
         let unfinished =
             self.attempts(container.id, copy.replica.node).map_or(0, |it| it.unfinished);
@@ -133,11 +133,13 @@ impl Core {
         &self,
         container: &Container,
         copies: &Copies<'_>,
-        copy: &Held<'_>,
+        copy: &AssessedReplica<'_>,
         data: bool,
     ) -> bool {
-        self.attempts(container.id, copy.replica.node).is_some_and(|it| {
-            it.is_done && (it.verifies_data || !data) && it.fingerprint == fingerprint(copies)
+        self.attempts(container.id, copy.replica.node).is_some_and(|attempts| {
+            attempts.is_done
+                && (attempts.verifies_data || !data)
+                && attempts.fingerprint == fingerprint(copies)
         })
     }
 
@@ -158,10 +160,10 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
-        copy: &Held<'_>,
+        copy: &AssessedReplica<'_>,
     ) -> bool {
         let own = copy.replica;
-        let has_more = |other: &&Held<'_>| {
+        let has_more = |other: &&AssessedReplica<'_>| {
             // Java datanodes report neither that deletions are pending nor, for up to an hour, that they are done.
             let is_current = other.node.repairs_cells || own.delete_transaction == 0;
             other.replica.index != own.index
@@ -193,14 +195,17 @@ impl Core {
         plan: &mut Plan,
     ) {
         let readable = || copies.iter().filter(|copy| copy.is_readable());
-        let has_less = |own: &Held<'_>| {
+        let has_less = |own: &AssessedReplica<'_>| {
             readable().any(|other| self.has_more_blocks(container, other.replica, own.replica))
         };
         let do_differ = readable().any(has_less);
         for copy in readable().filter(|copy| self.is_repairable(copy)) {
             let Replica { node, index, keys, .. } = *copy.replica;
-            let is_replaced = readable().any(|it| {
-                it.replica.index == index && it.good && it.serves() && it.replica.keys >= keys
+            let is_replaced = readable().any(|other| {
+                other.replica.index == index
+                    && other.good
+                    && other.serves()
+                    && other.replica.keys >= keys
             });
             let (verifies_data, because) = match copy.replica.state {
                 ReplicaState::Unhealthy if is_replaced => continue,
@@ -308,10 +313,10 @@ impl Core {
         }
         let is_uniform = |container: &Container| {
             let replicas = &container.replicas;
-            let is_alike = |(at, it): (usize, &Replica)| {
-                it.is_sound()
-                    && it.keys == replicas[0].keys
-                    && replicas[..at].iter().all(|other| other.index != it.index)
+            let is_alike = |(at, replica): (usize, &Replica)| {
+                replica.is_sound()
+                    && replica.keys == replicas[0].keys
+                    && replicas[..at].iter().all(|other| other.index != replica.index)
             };
             replicas.iter().enumerate().all(is_alike)
         };

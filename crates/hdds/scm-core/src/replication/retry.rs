@@ -120,11 +120,11 @@ impl Core {
         &self,
         id: ContainerId,
         copying: &Copying,
-        field: &[Candidate],
+        candidates: &[Candidate],
     ) -> Option<NodeIndex> {
-        let usual = self.choose_target(id, copying, field, false)?;
-        if self.last_failure(id, usual).is_none() {
-            return Some(usual);
+        let first_choice = self.choose_target(id, copying, candidates, false)?;
+        if self.last_failure(id, first_choice).is_none() {
+            return Some(first_choice);
         }
         let coming = self.coming_racks(self.ledger.container(id)?);
         let adds_rack = |node: NodeIndex| {
@@ -132,8 +132,12 @@ impl Core {
                 !copying.beside.contains(&node.rack) && !coming.contains(&node.rack)
             })
         };
-        let other = self.choose_target(id, copying, field, true);
-        Some(other.filter(|other| adds_rack(*other) || !adds_rack(usual)).unwrap_or(usual))
+        let other = self.choose_target(id, copying, candidates, true);
+        Some(
+            other
+                .filter(|other| adds_rack(*other) || !adds_rack(first_choice))
+                .unwrap_or(first_choice),
+        )
     }
 
     /// The responsive sources that have not failed, or else the one that failed longest ago.

@@ -79,7 +79,9 @@ fn receivers(sent: &SentCommands, is_it: impl Fn(&ScmCommandProto) -> bool) -> V
 }
 
 fn forced(sent: &SentCommands) -> Vec<u8> {
-    receivers(sent, |it| it.close_container_command_proto.as_ref().is_some_and(|it| it.force()))
+    receivers(sent, |command| {
+        command.close_container_command_proto.as_ref().is_some_and(|close| close.force())
+    })
 }
 
 fn reconciling(sent: &SentCommands) -> Vec<u8> {
@@ -464,8 +466,8 @@ fn a_failed_replication_is_retried_from_another_source_and_then_with_a_backoff()
     let fail = |world: &mut World, sent: &SentCommands| {
         let (from, id) = sent
             .iter()
-            .find_map(|(from, it)| {
-                Some((*from, it.replicate_container_command_proto.as_ref()?.cmd_id))
+            .find_map(|(from, command)| {
+                Some((*from, command.replicate_container_command_proto.as_ref()?.cmd_id))
             })
             .unwrap();
         let status = CommandStatus {

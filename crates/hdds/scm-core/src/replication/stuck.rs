@@ -3,7 +3,7 @@
 
 use smallvec::SmallVec;
 
-use super::examine::{Copies, Held, victim_rank};
+use super::examine::{AssessedReplica, Copies, victim_rank};
 use super::{Copying, DeleteReason, Health, Kind, Plan, Step};
 use crate::Core;
 use crate::ledger::{Container, Replica};
@@ -26,7 +26,7 @@ impl<'a> Line<'a> {
     /// Returns the group's replicas whose origin has no replica on a datanode that stays. The
     /// container cannot be closed without its origins.
     fn out_of_service_origins(&self) -> Copies<'a> {
-        let stays = |copy: &Held<'_>| {
+        let stays = |copy: &AssessedReplica<'_>| {
             self.copies.iter().any(|other| {
                 other.replica.origin == copy.replica.origin
                     && (other.serves() || other.rests())
@@ -172,7 +172,7 @@ impl Core {
         }
         let resting = copies.iter().filter(|copy| copy.rests()).count();
         let required = container.replication.required_nodes();
-        let holds = |copy: &Held<'_>| {
+        let holds = |copy: &AssessedReplica<'_>| {
             of_line(copy.replica.node) || copy.replica.supersedes(line.content(), container)
         };
         !serving().any(holds) || self.lacking(required, serving().count(), resting) > 0
@@ -187,7 +187,7 @@ impl Core {
         lines: &[Line<'_>],
     ) -> Option<NodeIndex> {
         let lesser = lines.iter().filter(|line| !line.is_best).flat_map(|line| &line.copies);
-        let can_go = |copy: &&Held<'_>| {
+        let can_go = |copy: &&AssessedReplica<'_>| {
             let reason = DeleteReason::MakesRoom(copy.replica.node);
             copy.can_go()
                 && !is_last_of_origin(copy, copies)
@@ -225,7 +225,7 @@ impl Core {
     }
 }
 
-fn is_last_of_origin(copy: &Held<'_>, copies: &Copies<'_>) -> bool {
+fn is_last_of_origin(copy: &AssessedReplica<'_>, copies: &Copies<'_>) -> bool {
     !copies.iter().any(|other| {
         other.replica.node != copy.replica.node
             && other.replica.origin == copy.replica.origin

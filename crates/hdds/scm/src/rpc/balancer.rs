@@ -58,70 +58,70 @@ impl LocationProtocol {
     }
 }
 
-/// Builds the balancer's settings from a start request, with the configured values in `usual` as
+/// Builds the balancer's settings from a start request, with the configured values in `configured` as
 /// defaults.
 fn rules(
-    usual: &Balancing,
+    configured: &Balancing,
     asked: &StartContainerBalancerRequestProto,
 ) -> Result<Balancing, String> {
-    let number = |asked: Option<i64>, name: &str, unit: u64, usual: u64| match asked {
-        None => Ok(usual),
+    let number = |asked: Option<i64>, name: &str, unit: u64, default: u64| match asked {
+        None => Ok(default),
         Some(number) => match u64::try_from(number) {
             Ok(number) if number > 0 => Ok(number.saturating_mul(unit)),
             _ => Err(format!("{name} must be positive, not {number}")),
         },
     };
-    let minutes = |asked: Option<i32>, name: &str, usual| {
-        number(asked.map(Into::into), name, MINUTE_MS, usual)
+    let minutes = |asked: Option<i32>, name: &str, default| {
+        number(asked.map(Into::into), name, MINUTE_MS, default)
     };
-    let words = |asked: &Option<String>, usual: &Vec<String>| {
-        asked.as_deref().map_or_else(|| usual.clone(), balancer::words)
+    let words = |asked: &Option<String>, default: &Vec<String>| {
+        asked.as_deref().map_or_else(|| default.clone(), balancer::words)
     };
-    let containers = |asked: &Option<String>, usual: &_| match asked {
+    let containers = |asked: &Option<String>, default: &_| match asked {
         Some(text) => balancer::containers(&balancer::words(text)),
-        None => Clone::clone(usual),
+        None => Clone::clone(default),
     };
     Ok(Balancing {
-        threshold: asked.threshold.unwrap_or(usual.threshold),
+        threshold: asked.threshold.unwrap_or(configured.threshold),
         iterations: match asked.iterations {
-            None => usual.iterations,
+            None => configured.iterations,
             Some(-1) => None,
             Some(count) => Some(u32::try_from(count).unwrap_or(0)),
         },
         nodes_percent_max: match asked.max_datanodes_percentage_to_involve_per_iteration {
-            None => usual.nodes_percent_max,
+            None => configured.nodes_percent_max,
             Some(percent) => u32::try_from(percent).unwrap_or(u32::MAX),
         },
         bytes_max: number(
             asked.max_size_to_move_per_iteration_in_gb,
             "Max size to move per iteration",
             GB,
-            usual.bytes_max,
+            configured.bytes_max,
         )?,
         entering_bytes_max: number(
             asked.max_size_entering_target_in_gb,
             "Max size entering a target",
             GB,
-            usual.entering_bytes_max,
+            configured.entering_bytes_max,
         )?,
         leaving_bytes_max: number(
             asked.max_size_leaving_source_in_gb,
             "Max size leaving a source",
             GB,
-            usual.leaving_bytes_max,
+            configured.leaving_bytes_max,
         )?,
-        pause_ms: minutes(asked.balancing_interval, "Balancing interval", usual.pause_ms)?,
-        move_timeout_ms: minutes(asked.move_timeout, "Move timeout", usual.move_timeout_ms)?,
+        pause_ms: minutes(asked.balancing_interval, "Balancing interval", configured.pause_ms)?,
+        move_timeout_ms: minutes(asked.move_timeout, "Move timeout", configured.move_timeout_ms)?,
         copy_timeout_ms: minutes(
             asked.move_replication_timeout,
             "Move replication timeout",
-            usual.copy_timeout_ms,
+            configured.copy_timeout_ms,
         )?,
-        near: asked.network_topology_enable.unwrap_or(usual.near),
-        only_containers: containers(&asked.include_containers, &usual.only_containers),
-        other_containers: containers(&asked.exclude_containers, &usual.other_containers),
-        only_nodes: words(&asked.include_nodes, &usual.only_nodes),
-        other_nodes: words(&asked.exclude_nodes, &usual.other_nodes),
+        near: asked.network_topology_enable.unwrap_or(configured.near),
+        only_containers: containers(&asked.include_containers, &configured.only_containers),
+        other_containers: containers(&asked.exclude_containers, &configured.other_containers),
+        only_nodes: words(&asked.include_nodes, &configured.only_nodes),
+        other_nodes: words(&asked.exclude_nodes, &configured.other_nodes),
     })
 }
 

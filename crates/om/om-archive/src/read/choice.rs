@@ -165,10 +165,10 @@ impl Reader {
     async fn candidates<'a>(&self, catalog: &'a Catalog, wanted: &Wanted) -> Vec<Candidate<'a>> {
         let mut candidates = Vec::new();
         for chain in catalog.chains() {
-            let is_wanted = |it: &Link<'_>| {
-                it.log.start.time_ms <= wanted.until_ms()
-                    && wanted.epoch.is_none_or(|epoch| epoch == it.label.writer.epoch)
-                    && wanted.stream.is_none_or(|stream| stream == it.log.stream)
+            let is_wanted = |link: &Link<'_>| {
+                link.log.start.time_ms <= wanted.until_ms()
+                    && wanted.epoch.is_none_or(|epoch| epoch == link.label.writer.epoch)
+                    && wanted.stream.is_none_or(|stream| stream == link.log.stream)
             };
             let Some(last) = chain.links.iter().copied().rfind(is_wanted) else { continue };
             let (log, unread) = match self.log(catalog, last).await {
@@ -187,12 +187,18 @@ impl Reader {
                 unread,
             });
         }
-        candidates.sort_by_cached_key(|it| {
-            let is_enabled = catalog.disabled_ms(it.last.log.stream).is_none();
-            let is_authentic = !catalog.lacks_key(it.last.label);
+        candidates.sort_by_cached_key(|candidate| {
+            let is_enabled = catalog.disabled_ms(candidate.last.log.stream).is_none();
+            let is_authentic = !catalog.lacks_key(candidate.last.label);
             // The mark of a disabled stream starts where its last block does, but lacks the frames.
-            let is_log = !it.last.log.is_disabled;
-            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled, is_authentic, is_log))
+            let is_log = !candidate.last.log.is_disabled;
+            std::cmp::Reverse((
+                candidate.writer().epoch,
+                candidate.end.index,
+                is_enabled,
+                is_authentic,
+                is_log,
+            ))
         });
         candidates
     }
@@ -264,7 +270,7 @@ impl Reader {
         for chosen in &candidates {
             match self.complete(catalog, chosen, wanted.until_ms()).await {
                 Ok(mut plan) => {
-                    plan.weigh(catalog, &candidates, (chosen, passed), wanted);
+                    plan.add_doubts(catalog, &candidates, (chosen, passed), wanted);
                     return Ok(plan);
                 }
                 Err(error) => passed.push((chosen, error)),
@@ -339,8 +345,8 @@ fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<O
             .all(|(other, it)| other == *epoch || it.last_ms < own.first_ms.max(own.current_ms))
     };
     let last = epochs.iter().find(is_last).map(|(epoch, _)| *epoch);
-    let line = |(epoch, it): (&u64, &Activity)| {
-        format!("{epoch} ran from {} to {}", utc(it.first_ms), utc(it.last_ms))
+    let line = |(epoch, activity): (&u64, &Activity)| {
+        format!("{epoch} ran from {} to {}", utc(activity.first_ms), utc(activity.last_ms))
     };
     ensure!(
         last.is_some() || epochs.is_empty(),

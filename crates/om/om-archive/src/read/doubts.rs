@@ -12,15 +12,15 @@ const FLUSH_DELAY_MS: u64 = 1_000;
 
 impl Plan<'_> {
     /// Adds all doubts and warnings. `passed` are the candidates that reach further than the chosen one, but are incomplete.
-    pub(super) fn weigh(
+    pub(super) fn add_doubts(
         &mut self,
         catalog: &Catalog,
         candidates: &[Candidate<'_>],
         (chosen, passed): (&Candidate<'_>, Vec<(&Candidate<'_>, anyhow::Error)>),
         wanted: &Wanted,
     ) {
-        self.weigh_passed(catalog, passed);
-        self.weigh_rejected(catalog, chosen, wanted);
+        self.note_incomplete(catalog, passed);
+        self.note_rejected(catalog, chosen, wanted);
         self.awaited.extend(catalog.listing.unlisted.iter().take(NAMED_MAX).cloned());
         self.awaited.extend(absent_datanodes(catalog, chosen, wanted));
         self.awaited.extend(absent_successors(catalog, chosen, wanted));
@@ -30,20 +30,20 @@ impl Plan<'_> {
         self.doubts.extend(disabled(catalog, chosen));
         self.doubts.extend(before_postdated(catalog, chosen));
         self.doubts.extend(ahead_of_leader(catalog, candidates, chosen, wanted));
-        self.doubts.extend(begun_anew(candidates, chosen, wanted));
+        self.doubts.extend(newer_at_lower_index(candidates, chosen, wanted));
         self.warnings.extend(self.unauthenticated(catalog));
     }
 
     fn unauthenticated(&self, catalog: &Catalog) -> Option<String> {
         let log = self.log.iter().map(|link| &link.extent);
         let mut needed = self.manifest.pieces().chain(&self.base.manifest).chain(log);
-        let lacks_key =
-            needed.any(|it| catalog.find(*it).is_ok_and(|it| catalog.lacks_key(&it.label)));
+        let lacks_key = needed
+            .any(|extent| catalog.find(*extent).is_ok_and(|block| catalog.lacks_key(&block.label)));
         lacks_key.then(|| "the state has blocks from before the archive got its key, which are not authenticated".to_owned())
     }
 
     /// Notes the chains that were passed over.
-    fn weigh_passed(&mut self, catalog: &Catalog, passed: Vec<(&Candidate<'_>, anyhow::Error)>) {
+    fn note_incomplete(&mut self, catalog: &Catalog, passed: Vec<(&Candidate<'_>, anyhow::Error)>) {
         for (it, error) in passed {
             let text = format!("{} reaches {}, but {error:#}", it.name(), utc(it.end.time_ms));
             if (it.writer().epoch, it.end.index) > (self.writer.epoch, self.end.index) {
@@ -55,7 +55,7 @@ impl Plan<'_> {
     }
 
     /// Notes the blocks that cannot be used. One that claims to continue the chosen state may have later changes.
-    fn weigh_rejected(&mut self, catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) {
+    fn note_rejected(&mut self, catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) {
         let (mut doubts, mut warnings) = (Vec::new(), Vec::new());
         for (label, error) in catalog.rejected() {
             let is_later = label.log.as_ref().is_some_and(|log| {
@@ -154,8 +154,8 @@ fn within_gap(
     wanted: &Wanted,
 ) -> Option<String> {
     let at_ms = wanted.at_ms?;
-    let is_later = |it: &Link<'_>| {
-        it.label.writer.epoch == chosen.writer().epoch && it.log.start.time_ms > at_ms
+    let is_later = |link: &Link<'_>| {
+        link.label.writer.epoch == chosen.writer().epoch && link.log.start.time_ms > at_ms
     };
     let next = catalog.links().filter(is_later).map(|it| it.log.start).min_by_key(|it| it.index)?;
     let is_continued = candidates.iter().any(|it| it.is_cut() && it.end.index == chosen.end.index);
@@ -191,12 +191,12 @@ fn ahead_of_leader(
     wanted: &Wanted,
 ) -> Option<String> {
     let latest_ms = wanted.at_ms?.saturating_add(FLUSH_DELAY_MS);
-    let is_behind = |it: &&Candidate<'_>| {
-        it.last.log.is_current
-            && it.writer().epoch == chosen.writer().epoch
-            && it.end.index < chosen.end.index
-            && it.next_ms > Some(latest_ms)
-            && correction_ms(catalog, it).is_none()
+    let is_behind = |other: &&Candidate<'_>| {
+        other.last.log.is_current
+            && other.writer().epoch == chosen.writer().epoch
+            && other.end.index < chosen.end.index
+            && other.next_ms > Some(latest_ms)
+            && correction_ms(catalog, other).is_none()
     };
     let leader = candidates.iter().find(is_behind).filter(|_| !chosen.last.log.is_current)?;
     Some(format!(
@@ -209,18 +209,18 @@ fn ahead_of_leader(
 
 /// A doubt if the same writer has a newer stream at a lower log index. After `ozone om --empty`, the log
 /// index does not show which stream is the later one.
-fn begun_anew(
+fn newer_at_lower_index(
     candidates: &[Candidate<'_>],
     chosen: &Candidate<'_>,
     wanted: &Wanted,
 ) -> Option<String> {
-    let is_later = |it: &&Candidate<'_>| {
+    let is_later = |other: &&Candidate<'_>| {
         // A stream that ends in the future is not newer, if the chosen stream began after its start and has replaced it.
-        let is_postdated = it.end.time_ms > wanted.now_ms
-            && (it.start().time_ms..=wanted.now_ms).contains(&chosen.start().time_ms);
-        it.writer() == chosen.writer()
-            && it.end.index < chosen.end.index
-            && it.end.time_ms > chosen.end.time_ms
+        let is_postdated = other.end.time_ms > wanted.now_ms
+            && (other.start().time_ms..=wanted.now_ms).contains(&chosen.start().time_ms);
+        other.writer() == chosen.writer()
+            && other.end.index < chosen.end.index
+            && other.end.time_ms > chosen.end.time_ms
             && !is_postdated
     };
     let later = candidates.iter().find(is_later)?;

@@ -88,7 +88,7 @@ impl Reader {
         loop {
             let mut catalog = self.catalog().await?;
             for (id, cause) in &unreadable {
-                catalog.blocks.entry(*id).and_modify(|block| block.defect = Some(cause.clone()));
+                catalog.blocks.entry(*id).and_modify(|block| block.rejection = Some(cause.clone()));
             }
             let plan = self.plan(&catalog, wanted).await;
             if began.elapsed() < target.patience

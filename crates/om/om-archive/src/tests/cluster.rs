@@ -26,7 +26,7 @@ pub struct Calls {
 }
 
 pub struct State {
-    /// With their labels.
+    /// The label and the contents of each block.
     pub blocks: BTreeMap<BlockRef, (String, Vec<u8>)>,
     pub queued: BTreeSet<BlockRef>,
     pub datanodes: BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! What three members ask of the block layer with the default settings, and the 2 s that they must keep nevertheless.
+//! The calls that three members make to the block layer with the default settings. Despite saving calls, they must archive a change within 2 s.
 
 use std::time::Duration;
 
@@ -66,9 +66,9 @@ async fn an_idle_member_only_lists_once_a_minute() {
 enum Failure {
     /// The leader no longer responds.
     Silence,
-    /// It responds, but appends nothing.
+    /// The leader responds, but appends nothing.
     StuckLog,
-    /// It appends to a stream that has no checkpoint.
+    /// The leader appends to a stream that has no checkpoint.
     NoCheckpoint,
 }
 

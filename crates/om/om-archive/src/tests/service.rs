@@ -72,7 +72,7 @@ pub struct Disk {
     pub index: u64,
     pub sequence: u64,
     pub role: Role,
-    /// The leader that it follows. One that was dropped never responds.
+    /// The leader that the member follows. A leader that was dropped never responds.
     pub leader: Option<Weak<Archiver>>,
     pub requests_to_leader: usize,
 }
@@ -157,7 +157,7 @@ impl Om {
         journal.into_inner()
     }
 
-    /// Makes it a follower of `leader`, or the leader if that is itself.
+    /// Makes this member a follower of `leader`, or the leader if `leader` is this member.
     pub fn follow(&self, leader: &Self) {
         let (mut disk, leads) = (self.disk.lock(), self.writer == leader.writer);
         disk.role.is_current_leader = leads;
@@ -166,7 +166,7 @@ impl Om {
 
     pub async fn kill(&self) {
         self.task.abort();
-        // Virtual time passes only once its blocking tasks have ended.
+        // Virtual time passes only once the member's blocking tasks have ended.
         sleep(Duration::from_millis(1)).await;
     }
 }
@@ -180,7 +180,7 @@ pub struct Service {
     began: Instant,
 }
 
-/// In memory where that is possible, since a fetch syncs its files.
+/// A temporary directory, in memory where that is possible, since a fetch syncs its files.
 fn directory() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }

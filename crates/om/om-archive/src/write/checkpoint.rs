@@ -40,7 +40,7 @@ pub(super) async fn take(
     uploaded: &mut Uploaded,
 ) -> anyhow::Result<Base> {
     // Begin a new log block: the log after the checkpoint must not depend on a block that may be missing or corrupt.
-    archiver.tell_log(|shared| shared.rolls += 1);
+    archiver.update_log_input(|shared| shared.rolls += 1);
     let (recorder, member) = (archiver.recorder.clone(), archiver.member.clone());
     let made =
         spawn_blocking(move || (recorder.settled(), member.checkpoint(), recorder.settled()));

@@ -111,8 +111,8 @@ impl<'a> Collector<'a> {
     /// Keeps a chain from its last checkpoint before a span to the first checkpoint after it.
     fn retain_span(&self, chain: &Chain<'a>, span: &Span, retained: &mut Retained<'a>) {
         let is_early = |base: &Base| base.until.time_ms <= *span.end();
-        let is_needed = |it: &&Link<'_>| {
-            it.log.start.time_ms <= *span.end() || it.log.base.as_ref().is_none_or(is_early)
+        let is_needed = |link: &&Link<'_>| {
+            link.log.start.time_ms <= *span.end() || link.log.base.as_ref().is_none_or(is_early)
         };
         for base in chain.bases().into_iter().filter(|base| is_early(base)) {
             let Ok(since) = chain.since(base) else { break };
@@ -149,13 +149,13 @@ impl<'a> Collector<'a> {
                         || self.retention.is_protected_since(block.label.time_ms))
         };
         // The blocks of another writer are freed all together, or not at all.
-        let is_needed = |it: &&Block| {
-            let (time_ms, retention) = (it.label.time_ms, &self.retention);
+        let is_needed = |block: &&Block| {
+            let (time_ms, retention) = (block.label.time_ms, &self.retention);
             time_ms > retention.cutoff_ms
                 || retention.is_protected_since(time_ms)
-                || self.abandoned_ms(it).is_some_and(|ms| retention.keeps_abandoned(ms))
-                || self.further.contains(&it.label.block)
-                || is_spared(it)
+                || self.abandoned_ms(block).is_some_and(|ms| retention.keeps_abandoned(ms))
+                || self.further.contains(&block.label.block)
+                || is_spared(block)
         };
         let needed: BTreeSet<_> = blocks()
             .filter(is_needed)

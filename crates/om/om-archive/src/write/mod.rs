@@ -352,7 +352,7 @@ impl Archiver {
     }
 
     /// Changes the shared state, and wakes the log writer if its input has changed.
-    fn tell_log(&self, change: impl FnOnce(&mut Shared)) {
+    fn update_log_input(&self, change: impl FnOnce(&mut Shared)) {
         let input = |it: &Shared| (it.rolls, it.uploaded.clone(), it.datanodes.clone());
         self.shared.send_modify(|shared| {
             let before = input(shared);

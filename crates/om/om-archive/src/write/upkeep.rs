@@ -47,7 +47,7 @@ struct Upkeep<'a> {
     /// The last time at which a later epoch was seen writing.
     rival_ms: u64,
     /// The number of attempts at a checkpoint since `sound_base`, the last new checkpoint that was found complete.
-    fruitless: u32,
+    checkpoint_attempts: u32,
     sound_base: Option<Base>,
     /// How long the last listing took.
     listing: Duration,
@@ -63,15 +63,15 @@ async fn observe(archiver: &Archiver) {
     loop {
         let (role, status) = (archiver.member.role(), archiver.status());
         if role != archiver.shared.borrow().role {
-            archiver.tell_log(|shared| {
+            archiver.update_log_input(|shared| {
                 let in_label = |role: &Role| (role.is_current_leader, role.notes);
                 shared.rolls += u64::from(in_label(&role) != in_label(&shared.role));
                 shared.role = role;
             });
         }
         if !status.is_restorable {
-            archiver.shared.send_modify(|it| {
-                it.unsound_since_ms = it.unsound_since_ms.or(Some(archiver.now_ms()))
+            archiver.shared.send_modify(|shared| {
+                shared.unsound_since_ms = shared.unsound_since_ms.or(Some(archiver.now_ms()))
             });
         } else if status.is_suspended
             && status.lag <= 2 * TICK
@@ -109,7 +109,7 @@ impl<'a> Upkeep<'a> {
             at_start: inherited.clone(),
             inherited,
             rival_ms: 0,
-            fruitless: 0,
+            checkpoint_attempts: 0,
             sound_base: None,
             listing,
         }
@@ -180,7 +180,7 @@ impl<'a> Upkeep<'a> {
             return Ok(false);
         }
         self.first_key.confirm(&mut catalog, cursor, archiver.now_ms());
-        self.take_note(&catalog, cursor);
+        self.record_listing(&catalog, cursor);
         if catalog.has_diverged(cursor.stream) {
             self.interrupt("its stream is marked as diverged").await?;
             return Ok(true);
@@ -202,7 +202,7 @@ impl<'a> Upkeep<'a> {
             Ok(chain) => {
                 (self.incomplete_since, self.inherited) = (None, None);
                 if self.sound_base != cursor.base {
-                    (self.sound_base, self.fruitless) = (cursor.base.clone(), 0);
+                    (self.sound_base, self.checkpoint_attempts) = (cursor.base.clone(), 0);
                 }
                 if let Err(error) = self.collect(&catalog, cursor, role, &chain).await {
                     // SCM rejects the deletions of a restored epoch until its hold is released.
@@ -235,17 +235,18 @@ impl<'a> Upkeep<'a> {
         // Test that a block can be allocated. A checkpoint flushes the database, which is not worth it while nothing can be written.
         archiver.reader.blocks.create(false).await?;
         sleep(
-            (TICK * (2_u32.saturating_pow(self.fruitless) - 1)).min(archiver.policy.check_interval),
+            (TICK * (2_u32.saturating_pow(self.checkpoint_attempts) - 1))
+                .min(archiver.policy.check_interval),
         )
         .await;
-        self.fruitless += 1;
+        self.checkpoint_attempts += 1;
         self.take_checkpoint(&catalog, cursor).await.map(|()| true)
     }
 
     async fn list(&self) -> anyhow::Result<Catalog> {
         let (archiver, listed) = (self.archiver, self.archiver.reader.catalog().await);
         let is_unsupported = listed.as_ref().is_err_and(anyhow::Error::is::<Unsupported>);
-        archiver.tell_log(|shared| {
+        archiver.update_log_input(|shared| {
             if is_unsupported {
                 shared.unsupported_ms = archiver.now_ms();
             }
@@ -285,7 +286,7 @@ impl<'a> Upkeep<'a> {
         Ok(tasks::spawn_blocking(move || recorder.interrupt(reason)).await?)
     }
 
-    fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {
+    fn record_listing(&mut self, catalog: &Catalog, cursor: &Cursor) {
         self.finder.manifests.forget_missing(catalog);
         let needed_keys = catalog.blocks.values().filter_map(|block| block.derived_key).collect();
         self.archiver.reader.keys.pass_on(needed_keys, catalog.listing.unlisted.is_empty());
@@ -299,7 +300,7 @@ impl<'a> Upkeep<'a> {
             Some(former) => catalog.has_former_blocks.then(|| former.clone()),
             None => cursor.former_service.clone(),
         };
-        self.archiver.tell_log(|shared| {
+        self.archiver.update_log_input(|shared| {
             shared.rolls += u64::from(shared.former_service != former_service);
             shared.former_service = former_service;
             shared.bytes = own.map(|block| block.extent().bytes).sum();
@@ -411,8 +412,9 @@ impl<'a> Upkeep<'a> {
                 uploaded.entry(file.fingerprint.clone()).or_insert_with(|| file.pieces.clone());
             }
         }
-        let is_own =
-            |it: &Extent| catalog.find(*it).is_ok_and(|it| it.label.writer == cursor.writer);
+        let is_own = |piece: &Extent| {
+            catalog.find(*piece).is_ok_and(|block| block.label.writer == cursor.writer)
+        };
         uploaded.retain(|_, pieces| {
             pieces.iter().all(|it| is_own(it) && self.is_reusable(catalog, *it))
         });
@@ -423,7 +425,7 @@ impl<'a> Upkeep<'a> {
             self.uploaded = uploaded;
             has_obsolete_files.fetch_or(was_requested, Ordering::Relaxed);
         })?;
-        archiver.tell_log(|shared| shared.uploaded = Some((cursor.stream, base.clone())));
+        archiver.update_log_input(|shared| shared.uploaded = Some((cursor.stream, base.clone())));
         let is_settled = |_: &_| {
             let now = archiver.recorder.cursor();
             now.stream != cursor.stream || now.base.as_ref() == Some(&base)

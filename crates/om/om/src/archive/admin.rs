@@ -33,21 +33,21 @@ impl Archive {
     async fn check(&self, response: &mut Response) -> anyhow::Result<()> {
         let (streams, other_services) = self.reader.streams().await?;
         let (epoch, members) = (self.member.history.epoch()?.number, self.member.raft.peer_ids());
-        let describe = |it: &StreamSummary| Stream {
-            id: it.stream,
-            node: it.writer.node.clone(),
-            epoch: it.writer.epoch,
-            is_live: it.writer.epoch == epoch
-                && members.contains(&it.writer.node)
-                && streams
-                    .iter()
-                    .all(|other| other.writer != it.writer || other.active_ms <= it.active_ms),
-            has_checkpoint: it.has_checkpoint,
-            since_ms: it.since_ms,
-            until_ms: it.end.time_ms,
-            index: it.end.index,
-            bytes: it.bytes,
-            problem: it.problem.clone(),
+        let describe = |summary: &StreamSummary| Stream {
+            id: summary.stream,
+            node: summary.writer.node.clone(),
+            epoch: summary.writer.epoch,
+            is_live: summary.writer.epoch == epoch
+                && members.contains(&summary.writer.node)
+                && streams.iter().all(|other| {
+                    other.writer != summary.writer || other.active_ms <= summary.active_ms
+                }),
+            has_checkpoint: summary.has_checkpoint,
+            since_ms: summary.since_ms,
+            until_ms: summary.end.time_ms,
+            index: summary.end.index,
+            bytes: summary.bytes,
+            problem: summary.problem.clone(),
         };
         (response.streams, response.other_services) =
             (streams.iter().map(describe).collect(), other_services);
@@ -81,12 +81,12 @@ impl Archive {
             }
         };
         let overtaking = self.overtaking_epochs(&histories).await;
-        let describe = |it: om_archive::History| History {
-            epoch: it.writer.epoch,
-            is_current: it.writer.epoch == epoch,
-            is_abandoned: self.is_abandoned(&it) || overtaking.contains(&it.writer.epoch),
-            end_ms: it.end.time_ms,
-            spans: it
+        let describe = |history: om_archive::History| History {
+            epoch: history.writer.epoch,
+            is_current: history.writer.epoch == epoch,
+            is_abandoned: self.is_abandoned(&history) || overtaking.contains(&history.writer.epoch),
+            end_ms: history.end.time_ms,
+            spans: history
                 .spans
                 .iter()
                 .map(|span| Span { from_ms: *span.start(), to_ms: *span.end() })

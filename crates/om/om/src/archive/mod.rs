@@ -79,8 +79,12 @@ impl Archive {
         scm: ScmClient,
     ) -> anyhow::Result<Self> {
         let (settings, history) = (&opened.settings, opened.history.clone());
-        let tokens = opened.security.as_ref().map(|it| {
-            ArchiveTokens::new(it.secrets.clone(), &it.settings, opened.settings.clock.clone())
+        let tokens = opened.security.as_ref().map(|security| {
+            ArchiveTokens::new(
+                security.secrets.clone(),
+                &security.settings,
+                opened.settings.clock.clone(),
+            )
         });
         let blocks = Hdds::new(HddsSettings {
             service: settings.service.clone(),
@@ -103,10 +107,10 @@ impl Archive {
         });
         let recording =
             opened.storage.installer.recording.as_ref().filter(|_| !opened.history.is_read_only);
-        let archiver = recording.map(|it| {
+        let archiver = recording.map(|recording| {
             Archiver::new(
                 reader.clone(),
-                it.recorder.clone(),
+                recording.recorder.clone(),
                 member.clone(),
                 settings.archive.policy,
             )

@@ -153,8 +153,8 @@ impl Archive {
         };
         // An operator who keeps one replica of each key has decided against surviving the loss of a disk.
         let remedy = remedy.filter(|_| !settings.is_unreplicated || settings.has_retention);
-        absence.advice = remedy.map(|it| {
-            format!("{it} (docs/recover/archive.md). To do without, set {ENABLED}=false")
+        absence.advice = remedy.map(|remedy| {
+            format!("{remedy} (docs/recover/archive.md). To do without, set {ENABLED}=false")
         });
         (absence.cause, absence.has_retention) = (cause, settings.has_retention);
         Some(absence)

@@ -166,9 +166,9 @@ impl Locations {
         let ids = containers.iter().map(|id| ContainerId(id.cast_unsigned()));
         let found = self.scm.get_existing_containers_with_pipeline(ids).await;
         let found = found.inspect_err(|error| tracing::debug!(%error, "failed to locate blocks"));
-        let open = found.into_iter().flatten().filter(|it| {
-            it.container_info.state() == LifeCycleState::Open
-                && it.container_info.pipeline_id.as_ref() == Some(&it.pipeline.id)
+        let open = found.into_iter().flatten().filter(|container| {
+            container.container_info.state() == LifeCycleState::Open
+                && container.container_info.pipeline_id.as_ref() == Some(&container.pipeline.id)
         });
         open.map(|it| (it.container_info.container_id, Known::new(it.pipeline).into())).collect()
     }

@@ -57,7 +57,8 @@ impl Locations {
                 Ok(_) => {}
                 Err(ScmError::Refused { status: Status::ContainerNotFound, .. }) => {
                     let omitted = open.split_off(at);
-                    return visible.retain(|it| omitted.iter().all(|other| id(other) != id(it)));
+                    return visible
+                        .retain(|block| omitted.iter().all(|other| id(other) != id(block)));
                 }
                 // Any other error is reported when the recovery locates the block.
                 Err(_) => return,

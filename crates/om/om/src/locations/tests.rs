@@ -49,7 +49,7 @@ fn datanode(number: usize) -> DatanodeDetailsProto {
 struct Fixture(Arc<Scm>, Locations);
 
 impl Fixture {
-    /// With a cached container on datanodes 1 to `replicas`. Five replicas are erasure coded.
+    /// Starts with a cached container on datanodes 1 to `replicas`. A container with five replicas is erasure coded.
     async fn new(state: LifeCycleState, replicas: usize) -> Self {
         let mut container = ContainerWithPipeline::default();
         container.container_info.set_state(state);
@@ -102,7 +102,7 @@ impl Fixture {
         Some(block.pipeline?.members.into_iter().map(|it| it.ip_address).collect())
     }
 
-    /// Nobody has read the container for a while.
+    /// Ages the cached location, as if nobody had read the container for a while.
     fn idle(&self) {
         self.1.cache.lock().entries.get_mut(&0).unwrap().recheck_at = Instant::now();
     }
@@ -231,7 +231,7 @@ fn members_are_sorted_from_near_to_far_and_equals_at_random() {
     assert_eq!(order("10.0.0.3", [0; 32]), [2, 1, 0, 3]);
     assert_eq!(order("10.0.0.3", reversed), [2, 1, 3, 0]);
     assert_eq!(order("10.0.0.1", reversed), [0, 3, 2, 1]);
-    // A stranger is in the default rack.
+    // An unknown client is in the default rack.
     assert_eq!(order("10.9.9.9", [0; 32]), [3, 0, 1, 2]);
     assert_eq!(order("10.9.9.9 /near", [0; 32]), [1, 2, 0, 3]);
 }

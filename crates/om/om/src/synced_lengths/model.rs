@@ -1,6 +1,6 @@
 //! One hsynced block on datanodes that lag, stop and are replaced, while its container is closed in any way.
 //!
-//! Whenever a snapshot, a reader or a lease recovery gets a length, that has every acknowledged byte, and no hsync follows a recovery.
+//! Whenever a snapshot, a reader or a lease recovery gets a length, that length includes every acknowledged byte. No hsync succeeds after a recovery.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -35,12 +35,12 @@ const SEEDS: u64 = if cfg!(debug_assertions) { 2_000 } else { 10_000 };
 
 #[derive(Clone, Copy, Debug)]
 struct Replica {
-    /// The hsyncs that it has, which is also its length and its BCSID.
+    /// The number of hsyncs that the replica has, which is also its length and its BCSID.
     length: u64,
     state: LifeCycleState,
     origin: usize,
     is_up: bool,
-    /// Its length and state as SCM knows them; `None` while its datanode is dead.
+    /// The replica's length and state as SCM knows them; `None` while its datanode is dead.
     reported: Option<(u64, LifeCycleState)>,
 }
 
@@ -240,7 +240,7 @@ impl Transport for Cluster {
     }
 }
 
-/// Its only command is the finalization.
+/// The only command that the group receives is the finalization.
 impl RaftGroup for Cluster {
     fn write(&self, _: Bytes) -> BoxFuture<'static, Result<RaftGroupReply, RaftGroupError>> {
         let mut world = self.0.lock();
@@ -296,7 +296,7 @@ async fn read_without_scm(lengths: &SyncedLengths, cluster: &Cluster) -> Option<
     Some(block)
 }
 
-/// The length that it gets, unless it fails.
+/// The length that `asker` gets, unless its request fails.
 async fn ask(asker: Asker, lengths: &SyncedLengths, cluster: &Cluster) -> Option<u64> {
     let mut block = KeyLocation { length: 1, ..KeyLocation::default() };
     match asker {

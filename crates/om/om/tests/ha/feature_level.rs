@@ -118,7 +118,7 @@ async fn upgrade_from(response: &'static str, level: FeatureLevel) {
     cluster.start(1).await;
     assert_eq!(cluster.level(0).await, FeatureLevel::BASE, "om3 has never reported");
 
-    // It starts as an older release.
+    // The third member starts as an older release.
     let older = impersonate(web_address(&cluster, 2), move |_| response.to_owned()).await;
     for node in 0..2 {
         let end = Instant::now() + DEADLINE;
@@ -129,7 +129,7 @@ async fn upgrade_from(response: &'static str, level: FeatureLevel) {
         cluster.await_level(node, level).await;
     }
 
-    // It is upgraded. The way back stays open, also after a restart, until the operator finalizes.
+    // The third member is upgraded. A rollback stays possible, also after a restart, until the operator finalizes.
     older.abort();
     let _ = older.await;
     cluster.start(2).await;

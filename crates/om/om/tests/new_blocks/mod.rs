@@ -41,7 +41,7 @@ async fn a_retry_gets_the_same_blocks_only_while_their_container_is_open() {
         let id = client.rpc.next_call();
         let first = client.send_as(id, &request).await;
         assert_eq!(client.send_as(id.again(), &request).await, first);
-        // A duplicate that does not say so is recognized only by the log.
+        // A duplicate that is not marked as a retry is recognized only by the log.
         assert_eq!(client.send_as(id, &request).await, first);
         calls.push((id, request, only_block(&first)));
     }

@@ -12,7 +12,7 @@ fn idle_leader() -> Member {
     a
 }
 
-/// Returns the number of requests that it sends.
+/// Ticks early after `millis`, and returns the number of requests that the leader sends.
 fn tick_early_after(a: &mut Member, millis: u64) -> usize {
     a.now += millis;
     a.act(Core::tick_early);

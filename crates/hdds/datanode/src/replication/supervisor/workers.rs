@@ -202,8 +202,8 @@ impl ReplicationSupervisor {
         let mut sources: Vec<&DatanodeDetailsProto> = sources.iter().collect();
         sources.shuffle(&mut rand::rng());
         let probes = node.peers()?;
-        sources.sort_by_cached_key(|it| {
-            hdds_client::Node::from_wire(it).is_some_and(|it| probes.is_silent(&it))
+        sources.sort_by_cached_key(|source| {
+            hdds_client::Node::from_wire(source).is_some_and(|peer| probes.is_silent(&peer))
         });
         let (by_name, compression) = (node.settings.use_host_names, self.settings.compression);
         let reserve_bytes = node.settings.store.container_bytes_max;

@@ -43,7 +43,7 @@ impl World {
         2 * (0..1_000).take_while(|_| self.outcome(caller, open) != Granted).count()
     }
 
-    /// Both call in turn, until the second is known as a duplicate.
+    /// Lets both processes call in turn, until `twin` is known as a duplicate.
     fn expose(&mut self, owner: &mut Caller, twin: &mut Caller, open: &[&str]) {
         for _ in 0..2 {
             assert_ne!(self.outcome(twin, open), Granted);

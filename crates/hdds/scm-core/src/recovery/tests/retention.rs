@@ -9,7 +9,7 @@ impl Deleting {
         self.world.command(Command::Retain(Retain { service: Some("om".to_owned()), window_ms }));
     }
 
-    /// As the server does.
+    /// Deletes a block after renewing the window's protection, as the server does.
     fn delete_retained(&mut self, block: i64) {
         if let Some(renewal) = self.world.core.window_renewal(self.world.now) {
             self.world.command(renewal);
@@ -82,7 +82,7 @@ fn a_kept_time_has_all_its_blocks_and_stays_for_its_retention_time_unless_it_is_
         };
         let (mut it, mut window_ms) = (Deleting::new(), 0);
         let (mut live, mut freed) = (Vec::new(), Vec::new());
-        // Each time with its blocks, and until when it is promised.
+        // Each past time, with the blocks of its keys and the time until which they must be kept.
         let mut states = Vec::<(u64, Vec<i64>, u64)>::new();
         for _ in 0..60 {
             let now = it.world.now;

@@ -25,7 +25,8 @@ pub(super) fn next(current: GroupLevel, reports: &[Option<Report>]) -> (FeatureL
     if current.decision.is_held {
         return (current.level, true);
     }
-    let accepted = reports.iter().map(|it| it.map_or(current.level, |it| it.accepted));
+    let accepted =
+        reports.iter().map(|report| report.map_or(current.level, |known| known.accepted));
     let level = accepted.fold(FeatureLevel::CURRENT, Ord::min).max(current.level);
     // The row adopts the holds of upgraded members only at its first decision. Later, a member with a
     // hold has merely not applied the finalization yet.
