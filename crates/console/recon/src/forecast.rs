@@ -26,8 +26,8 @@ impl Space {
         nodes: impl Iterator<Item = &'a DatanodeUsageInfoProto> + Clone,
         local: &LocalDatanodes,
     ) -> Self {
-        let writable = |it: &DatanodeUsageInfoProto| {
-            it.remaining().saturating_sub(it.free_space_to_spare()).max(0)
+        let writable = |node: &DatanodeUsageInfoProto| {
+            node.remaining().saturating_sub(node.free_space_to_spare()).max(0)
         };
         Self {
             capacity: nodes.clone().map(|it| it.capacity()).fold(0, i64::saturating_add),

@@ -70,8 +70,9 @@ struct Origin {
 impl Origin {
     /// Normalizes the host as browsers do, to lower case and without the default port, because a signature covers it.
     fn new(has_tls: bool, authority: &str) -> Self {
-        let (scheme, usual) = if has_tls { ("https", ":443") } else { ("http", ":80") };
-        let authority = authority.strip_suffix(usual).unwrap_or(authority).to_ascii_lowercase();
+        let (scheme, default_port) = if has_tls { ("https", ":443") } else { ("http", ":80") };
+        let authority =
+            authority.strip_suffix(default_port).unwrap_or(authority).to_ascii_lowercase();
         Self { scheme, authority }
     }
 

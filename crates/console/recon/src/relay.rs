@@ -62,17 +62,17 @@ pub async fn forward(
 ) -> Reply {
     let (method, headers) = (request.method.clone(), only(&request.headers, &REQUEST_HEADERS));
     let is_read = matches!(method, Method::GET | Method::HEAD);
-    let patience = if is_read { READ_TIMEOUT } else { STALL_TIMEOUT };
+    let idle_timeout = if is_read { READ_TIMEOUT } else { STALL_TIMEOUT };
     let send = |body| async move {
         with_error_read(gateway.send(credentials, method, target, headers, body).await?).await
     };
     if body.is_end_stream() {
-        return timeout(patience, send(Body::empty())).await.map_err(|_| timed_out())?;
+        return timeout(idle_timeout, send(Body::empty())).await.map_err(|_| timed_out())?;
     }
     let (mut chunks, (sender, receiver)) = (body.into_data_stream(), mpsc::channel(1));
     let reply = tokio::select! {
         reply = send(body_of(receiver)) => reply,
-        () = pump(&mut chunks, sender, patience) => return Err(timed_out()),
+        () = pump(&mut chunks, sender, idle_timeout) => return Err(timed_out()),
     };
     discard(chunks).await;
     reply
@@ -83,22 +83,22 @@ pub fn body_of(mut chunks: mpsc::Receiver<io::Result<Bytes>>) -> Body {
     Body::from_stream(stream::poll_fn(move |context| chunks.poll_recv(context)))
 }
 
-/// Passes the chunks on, and returns once nothing has moved for `patience`.
+/// Passes the chunks on, and returns once nothing has moved for `idle_timeout`.
 async fn pump(
     chunks: &mut BodyDataStream,
     sender: mpsc::Sender<io::Result<Bytes>>,
-    patience: Duration,
+    idle_timeout: Duration,
 ) {
     loop {
         let step = async { sender.send(chunks.next().await?.map_err(io::Error::other)).await.ok() };
-        match timeout(patience, step).await {
+        match timeout(idle_timeout, step).await {
             Ok(Some(())) => {}
             Ok(None) => break,
             Err(_) => return,
         }
     }
     drop(sender);
-    tokio::time::sleep(patience).await;
+    tokio::time::sleep(idle_timeout).await;
 }
 
 /// Reads and drops the rest of a request's body. A browser reads no response before it has sent the whole request, and would otherwise

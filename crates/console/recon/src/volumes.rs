@@ -140,8 +140,8 @@ fn with_sizes(usage: Usage, described: Described) -> Value {
             "properties": properties.get(&child.name),
         })
     });
-    let quota = usage.quota.map(|it| {
-        json!({ "bytes": it.bytes, "usedBytes": it.used_bytes, "names": it.names, "usedNames": it.used_names })
+    let quota = usage.quota.map(|quota| {
+        json!({ "bytes": quota.bytes, "usedBytes": quota.used_bytes, "names": quota.names, "usedNames": quota.used_names })
     });
     json!({
         "totals": of_totals(&usage.totals),
@@ -190,12 +190,12 @@ async fn snapshots(
     let (client, path) = (cluster.manager.of(&visitor)?, required(&uri, "path")?);
     let [volume, bucket, _] = split(&path);
     let found = ask(client.list_snapshots(volume, bucket, "", None, SNAPSHOTS_MAX)).await?;
-    let found = found.iter().filter(|it| it.is_active).map(|it| {
+    let found = found.iter().filter(|it| it.is_active).map(|snapshot| {
         json!({
-            "name": it.name,
-            "createdMs": it.creation_time,
-            "bytes": it.referenced_size,
-            "exclusiveBytes": it.exclusive_replicated_size,
+            "name": snapshot.name,
+            "createdMs": snapshot.creation_time,
+            "bytes": snapshot.referenced_size,
+            "exclusiveBytes": snapshot.exclusive_replicated_size,
         })
     });
     Ok(reply::json(&found.collect()))
@@ -273,12 +273,12 @@ async fn container_keys(
 ) -> Reply {
     let (client, after) = (cluster.manager.of(&visitor)?, parameter::<String>(&uri, "page")?);
     let page = ask(client.container_keys(id, after.as_deref(), ENTRIES_PER_PAGE)).await?;
-    let keys = page.keys.iter().map(|it| {
+    let keys = page.keys.iter().map(|key| {
         json!({
-            "path": format!("/{}/{}/{}", it.volume, it.bucket, it.key),
-            "bytes": it.size,
-            "blocks": it.blocks.len(),
-            "version": it.noncurrent_version,
+            "path": format!("/{}/{}/{}", key.volume, key.bucket, key.key),
+            "bytes": key.size,
+            "blocks": key.blocks.len(),
+            "version": key.noncurrent_version,
         })
     });
     Ok(reply::json(&json!({ "keys": keys.collect::<Value>(), "next": page.next })))

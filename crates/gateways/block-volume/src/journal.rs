@@ -57,8 +57,10 @@ fn read_head(file: &File) -> io::Result<(Label, Bounds)> {
     file.read_exact_at(&mut page, 0)?;
     let (label, bounds) =
         (format::decode("", &page), format::decode("", &page[BOUNDS_AT as usize..]));
-    let is_valid = |it: &Bounds| {
-        it.origin <= it.start && it.start <= it.end && it.end - it.start <= RING_BYTES
+    let is_valid = |bounds: &Bounds| {
+        bounds.origin <= bounds.start
+            && bounds.start <= bounds.end
+            && bounds.end - bounds.start <= RING_BYTES
     };
     label.ok().zip(bounds.ok().filter(is_valid)).ok_or_else(corrupt)
 }

@@ -292,8 +292,8 @@ impl Blocks {
         let (namespace, path) = (self.users.namespace(grant.user()), grant.path());
         let open = |text| async {
             let file = Some(namespace.open(&Path { text, is_raw: false }).await?);
-            let file = file.filter(|it| {
-                Content::of(it).starts_with(grant.content_id()) && has_block(it, grant)
+            let file = file.filter(|file| {
+                Content::of(file).starts_with(grant.content_id()) && has_block(file, grant)
             });
             file.ok_or_else(|| {
                 Class::Io.with(format!("{path} was replaced while it was being read"))

@@ -100,20 +100,20 @@ pub fn decode(bytes: Bytes) -> Option<Key> {
     let excerpt = Excerpt::decode(bytes).ok().filter(is_consistent)?;
     let pipeline = |bytes| Pipeline::from_wire(&hdds::Pipeline::decode(bytes).ok()?).map(Arc::new);
     let pipelines: Vec<_> = excerpt.pipelines.into_iter().map(pipeline).collect::<Option<_>>()?;
-    let location = |it: excerpt::Block| BlockLocation {
+    let location = |block: excerpt::Block| BlockLocation {
         block: BlockId {
-            container: ContainerId(it.container),
-            local: LocalId(it.local),
-            bcsid: it.bcsid,
+            container: ContainerId(block.container),
+            local: LocalId(block.local),
+            bcsid: block.bcsid,
         },
-        offset: it.offset,
-        length: it.length,
-        token: it.token,
-        pipeline: it.pipeline.and_then(|index| pipelines.get(index as usize).cloned()),
+        offset: block.offset,
+        length: block.length,
+        token: block.token,
+        pipeline: block.pipeline.and_then(|index| pipelines.get(index as usize).cloned()),
     };
     let replication = excerpt.replication.map(hdds::Pipeline::decode).transpose().ok()?;
-    let replication = replication.and_then(|it| {
-        convert::replication(it.r#type?, it.factor, it.ec_replication_config.as_ref())
+    let replication = replication.and_then(|config| {
+        convert::replication(config.r#type?, config.factor, config.ec_replication_config.as_ref())
     });
     let encryption = excerpt.encryption.map(Message::decode).transpose().ok()?;
     Some(Key {

@@ -246,9 +246,9 @@ impl Shared {
         while !stop.is_cancelled() {
             let rpc = bound.get();
             let wanted = self.blocks.ports.advertisement(rpc);
-            if let Some(wanted) =
-                wanted.filter(|it| current.as_ref().is_none_or(|(sent, _)| sent != it))
-            {
+            if let Some(wanted) = wanted.filter(|advertisement| {
+                current.as_ref().is_none_or(|(sent, _)| sent != advertisement)
+            }) {
                 let om = self.users.client.om();
                 current = Some((
                     wanted.clone(),

@@ -391,17 +391,17 @@ impl OpenFile {
 
     /// Whether the file holds a share of the memory budget while it waits for its client.
     pub fn is_idle_with_memory(&self) -> bool {
-        self.state.try_lock().is_ok_and(|it| {
-            matches!(&it.stream, Stream::Writing(writer) if writer.holds_memory())
-                && it.idle_since.elapsed() >= CHECK_INTERVAL
+        self.state.try_lock().is_ok_and(|state| {
+            matches!(&state.stream, Stream::Writing(writer) if writer.holds_memory())
+                && state.idle_since.elapsed() >= CHECK_INTERVAL
         })
     }
 
     /// Whether the file can be dropped from the lease table without any loss.
     pub fn is_disposable(&self) -> bool {
-        self.state.try_lock().is_ok_and(|it| match it.stream.writer() {
-            Some(_) => self.is_resumable() && it.idle_since.elapsed() > IDLE_LIFETIME,
-            None => it.idle_since.elapsed() > FAILURE_LIFETIME,
+        self.state.try_lock().is_ok_and(|state| match state.stream.writer() {
+            Some(_) => self.is_resumable() && state.idle_since.elapsed() > IDLE_LIFETIME,
+            None => state.idle_since.elapsed() > FAILURE_LIFETIME,
         })
     }
 

@@ -15,14 +15,14 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::Refresher;
 
 /// How long a change of the guards can go unnoticed.
-const KEPT: Duration = Duration::from_secs(1);
+const GUARDS_LIFETIME: Duration = Duration::from_secs(1);
 /// The lifetime of the answer that an Ozone Manager has no guards. It is longer, since Java Ozone logs every such call.
-const KEPT_UNSUPPORTED: Duration = Duration::from_secs(10);
+const UNSUPPORTED_LIFETIME: Duration = Duration::from_secs(10);
 /// How long a former administrator keeps that role, as with a revoked access key.
-const ADMINISTRATORS_KEPT: Duration = Duration::from_secs(10);
+const ADMINISTRATOR_LIFETIME: Duration = Duration::from_secs(10);
 /// The name under which the guards are refreshed.
 const ENTRY: &str = "guards";
-const ADMINISTRATORS_KEPT_MAX: usize = 10_000;
+const ADMINISTRATORS_CACHED_MAX: usize = 10_000;
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const STORE_UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -67,7 +67,7 @@ impl GuardWatch {
     /// As [`Self::new`], for this value of `ozonide.s3.access.control`.
     pub fn with_setting(client: OzoneClient, setting: Option<bool>) -> Self {
         let state = State { unstored: (setting == Some(true)).then(enabling), ..State::default() };
-        let (has_unstored, refresher) = (Notify::new(), Refresher::new(KEPT));
+        let (has_unstored, refresher) = (Notify::new(), Refresher::new(GUARDS_LIFETIME));
         Self(Arc::new(Inner { client, setting, state: state.into(), has_unstored, refresher }))
     }
 
@@ -115,7 +115,7 @@ impl GuardWatch {
         let mut state = self.state();
         let (guards, asked, kept) = state.known.as_ref()?;
         let (mode, left) = (guards.mode(self.0.setting), kept.checked_sub(asked.elapsed())?);
-        if left < KEPT / 2 && !std::mem::replace(&mut state.is_refreshing, true) {
+        if left < GUARDS_LIFETIME / 2 && !std::mem::replace(&mut state.is_refreshing, true) {
             let watch = self.clone();
             tokio::spawn(async move {
                 // The error is dropped: once the entry has expired, a request makes its own lookup and reports the error.
@@ -133,7 +133,7 @@ impl GuardWatch {
             .known
             .as_ref()
             .map(|(_, asked, kept)| kept.saturating_sub(asked.elapsed()));
-        if known.is_some_and(|left| left > KEPT) { Ok(()) } else { self.refresh().await }
+        if known.is_some_and(|left| left > GUARDS_LIFETIME) { Ok(()) } else { self.refresh().await }
     }
 
     async fn refresh(&self) -> Result<(), ClientError> {
@@ -153,7 +153,7 @@ impl GuardWatch {
         }
         let (guards, kept) = match found.guards {
             // The leader runs a release without guards, so the known ones stay in force.
-            None => (before, KEPT_UNSUPPORTED),
+            None => (before, UNSUPPORTED_LIFETIME),
             Some(stored) => match stored.lacking(&before) {
                 Some(lost) if stored.changed < before.changed => {
                     if state.unstored.replace(lost).is_none() {
@@ -162,9 +162,9 @@ impl GuardWatch {
                         );
                     }
                     self.0.has_unstored.notify_one();
-                    (before, KEPT)
+                    (before, GUARDS_LIFETIME)
                 }
-                _ => (stored, KEPT),
+                _ => (stored, GUARDS_LIFETIME),
             },
         };
         state.known = Some((guards, asked, kept));
@@ -177,13 +177,13 @@ impl GuardWatch {
     /// No Ozone Manager has responded.
     pub async fn is_administrator(&self, user: &str) -> Result<bool, ClientError> {
         let known = self.state().administrators.get(user).copied();
-        if let Some((_, verdict)) = known.filter(|it| it.0.elapsed() < ADMINISTRATORS_KEPT) {
+        if let Some((_, verdict)) = known.filter(|it| it.0.elapsed() < ADMINISTRATOR_LIFETIME) {
             return Ok(verdict);
         }
         let (asked, client) = (Instant::now(), self.0.client.for_access_id(user));
         let verdict = !user.is_empty() && Box::pin(client.guards()).await?.is_administrator;
         let mut state = self.state();
-        if state.administrators.len() >= ADMINISTRATORS_KEPT_MAX {
+        if state.administrators.len() >= ADMINISTRATORS_CACHED_MAX {
             state.administrators.clear();
         }
         state.administrators.insert(user.to_owned(), (asked, verdict));

@@ -193,7 +193,7 @@ async fn open_containers(
         true
     });
     walk.await?;
-    Ok(move |it: &Pipeline| {
-        counts.get(&inventory::pipeline_id(&it.id)).copied().unwrap_or_default()
+    Ok(move |pipeline: &Pipeline| {
+        counts.get(&inventory::pipeline_id(&pipeline.id)).copied().unwrap_or_default()
     })
 }

@@ -30,10 +30,10 @@ const SMALLEST_BIN_BYTES: u64 = 512 << 20;
 pub async fn list(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
     let (mut last, limit) = (parameter(&uri, "prevKey")?.unwrap_or(0), limit(&uri)?);
     let (snapshot, mut found) = (cluster.snapshot().await?, Vec::new());
-    let walk = snapshot.block_layer()?.1.walk_containers(None, last, |it| {
-        if found.len() < limit && it.state() != LifeCycleState::Deleted {
-            last = it.container_id.cast_unsigned();
-            found.push(json!({ "ContainerID": last, "NumberOfKeys": it.number_of_keys }));
+    let walk = snapshot.block_layer()?.1.walk_containers(None, last, |container| {
+        if found.len() < limit && container.state() != LifeCycleState::Deleted {
+            last = container.container_id.cast_unsigned();
+            found.push(json!({ "ContainerID": last, "NumberOfKeys": container.number_of_keys }));
         }
         found.len() < limit
     });
@@ -44,9 +44,9 @@ pub async fn list(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
 
 pub async fn by_size(State(cluster): State<Arc<Cluster>>) -> Reply {
     let (snapshot, mut bins) = (cluster.snapshot().await?, BTreeMap::<u64, u64>::new());
-    let walk = snapshot.block_layer()?.1.walk_containers(None, 0, |it| {
-        if it.state() != LifeCycleState::Deleted {
-            let bound = it.used_bytes.max(SMALLEST_BIN_BYTES).checked_next_power_of_two();
+    let walk = snapshot.block_layer()?.1.walk_containers(None, 0, |container| {
+        if container.state() != LifeCycleState::Deleted {
+            let bound = container.used_bytes.max(SMALLEST_BIN_BYTES).checked_next_power_of_two();
             *bins.entry(bound.unwrap_or(u64::MAX)).or_default() += 1;
         }
         true
@@ -74,18 +74,18 @@ pub async fn keys(
         let time = DateTime::from_timestamp_millis(ms.cast_signed());
         time.map(|it| it.to_rfc3339_opts(SecondsFormat::Millis, true))
     };
-    let keys = page.keys.iter().map(|it| {
-        let blocks = it.blocks.iter().map(|block| json!({ "containerID": id, "localID": block }));
+    let keys = page.keys.iter().map(|key| {
+        let blocks = key.blocks.iter().map(|block| json!({ "containerID": id, "localID": block }));
         json!({
-            "Volume": it.volume,
-            "Bucket": it.bucket,
-            "Key": it.key,
-            "CompletePath": format!("{}/{}/{}", it.volume, it.bucket, it.key),
-            "DataSize": it.size,
+            "Volume": key.volume,
+            "Bucket": key.bucket,
+            "Key": key.key,
+            "CompletePath": format!("{}/{}/{}", key.volume, key.bucket, key.key),
+            "DataSize": key.size,
             "Versions": [0],
             "Blocks": { "0": blocks.collect::<Value>() },
-            "CreationTime": time(it.creation_time),
-            "ModificationTime": time(it.modification_time),
+            "CreationTime": time(key.creation_time),
+            "ModificationTime": time(key.modification_time),
         })
     });
     let (keys, last): (Vec<_>, _) = (keys.collect(), page.next.as_deref().unwrap_or_default());
@@ -149,14 +149,17 @@ async fn report(
 
     let mut found = BTreeMap::new();
     for (health, ids) in &storage.container_samples {
-        let state = recon_state(health).filter(|it| wanted.as_deref().is_none_or(|w| w == *it));
+        let state =
+            recon_state(health).filter(|state| wanted.as_deref().is_none_or(|w| w == *state));
         let ids = ids.iter().filter(|id| after < **id && **id < before);
         found.extend(ids.filter_map(|id| Some((*id, state?))));
     }
     let lookups = found.into_iter().take(limit);
     let lookups: Vec<_> = lookups.map(|(id, state)| look_up(inventory, id, state)).collect();
     let containers: Vec<Value> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await?;
-    let id_of = |it: Option<&Value>| it.map_or(json!(0), |it| it["containerID"].clone());
+    let id_of = |container: Option<&Value>| {
+        container.map_or(json!(0), |container| container["containerID"].clone())
+    };
     Ok(json!({
         "missingCount": count_unhealthy(storage, "MISSING"),
         "underReplicatedCount": count_unhealthy(storage, "UNDER_REPLICATED"),

@@ -24,8 +24,9 @@ pub async fn buckets(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
     let (after, limit) = (parameter::<String>(&uri, "prevKey")?.unwrap_or_default(), limit(&uri)?);
     let volume: Option<String> = parameter(&uri, "volume")?;
     let catalog = cluster.manager.catalog().await?;
-    let is_wanted =
-        |it: &&Bucket| volume.as_ref().is_none_or(|name| it.volume == *name && it.name > after);
+    let is_wanted = |bucket: &&Bucket| {
+        volume.as_ref().is_none_or(|name| bucket.volume == *name && bucket.name > after)
+    };
     let found: Vec<_> =
         catalog.buckets.iter().filter(is_wanted).take(limit).map(of_bucket).collect();
     Ok(reply::json(&json!({ "totalCount": found.len(), "buckets": found })))

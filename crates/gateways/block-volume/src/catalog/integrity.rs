@@ -198,8 +198,8 @@ impl Salvage<'_> {
     ) -> Result<BTreeSet<SegmentId>> {
         segments.retain(|id, identity| self.verified.get(id) != Some(identity));
         let (directory, mut lost) = (self.directory, BTreeSet::new());
-        let read = |(id, it): (SegmentId, Identity)| async move {
-            (id, it, reading::read_key(directory, id, it, 0..it.bytes).await)
+        let read = |(id, identity): (SegmentId, Identity)| async move {
+            (id, identity, reading::read_key(directory, id, identity, 0..identity.bytes).await)
         };
         let mut reads = stream::iter(segments).map(read).buffer_unordered(TRANSFERS_IN_FLIGHT);
         while let Some((id, identity, result)) = reads.next().await {
@@ -373,7 +373,9 @@ impl Disks {
         let directory = &Directory::find(&self.store, name).await?;
         let mut salvage = Salvage { directory, options, verified: BTreeMap::new() };
         let key = options.readable(
-            control::read(directory).await.and_then(|it| it.check_exists(directory).map(|()| it)),
+            control::read(directory)
+                .await
+                .and_then(|key| key.check_exists(directory).map(|()| key)),
         )?;
         let is_loadable = options.readable(replay::load(directory).await)?.is_some();
         if is_loadable && !options.dry_run && key.is_some() {

@@ -123,8 +123,9 @@ impl Session {
         options.token.map_or(Ok(()), |token| key.check_token(&directory.name, token))?;
         let image = Replay::load(&directory, &key.control).await?.into_image()?;
         let is_current = |journal: &Journal| key.control.journal == Some(journal.id);
-        if journal.as_ref().is_some_and(|it| {
-            it.is_ahead_of(&image.head) || is_current(it) && !it.continues(&image.head)
+        if journal.as_ref().is_some_and(|journal| {
+            journal.is_ahead_of(&image.head)
+                || is_current(journal) && !journal.continues(&image.head)
         }) {
             return Err(log_went_back());
         }
@@ -449,13 +450,13 @@ impl Session {
         })?;
         let released = |key: ControlKey| {
             let own = key.of_writer(self.log.writer);
-            Ok(own.map_or(key.control, |it| Control {
+            Ok(own.map_or(key.control, |own| Control {
                 is_in_use: false,
-                expects_client: may_return && !it.requires_token,
+                expects_client: may_return && !own.requires_token,
                 journal: None,
                 is_journal_idle: false,
-                log_end: next.max(it.log_end),
-                ..it
+                log_end: next.max(own.log_end),
+                ..own
             }))
         };
         let updated = through_outages(&self.log.directory, "release a disk", || {

@@ -176,8 +176,8 @@ impl Space {
                 candidates.retain(|(_, it)| it.live <= batch::BYTES_MAX as u64 / 2);
                 candidates.sort_by_key(|(_, it)| it.live);
                 let mut merged = 0;
-                candidates.retain(|(_, it)| {
-                    merged += it.live;
+                candidates.retain(|(_, usage)| {
+                    merged += usage.live;
                     merged <= (self.live / ROUND_FRACTION).max(batch::BYTES_MAX as u64)
                 });
                 return if candidates.len() > 1 { candidates } else { Vec::new() };

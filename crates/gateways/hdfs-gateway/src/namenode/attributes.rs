@@ -104,13 +104,14 @@ impl NamenodeCall<'_> {
     pub(super) async fn acl_status(&self, path: Text) -> Result<AclReply> {
         let inode::Entry { owner, group, mode, acl, .. } =
             self.namespace.access(&self.path(&path.text).await?, Access::default()).await?;
-        let entries =
-            Permission { acl: &acl, ..Permission::default() }.entries().map(|it| proto::AclEntry {
-                class: it.class as u32,
-                is_default: it.is_default,
-                access: it.access.bits(),
-                name: (!it.name.is_empty()).then(|| it.name.to_owned()),
-            });
+        let entries = Permission { acl: &acl, ..Permission::default() }.entries().map(|entry| {
+            proto::AclEntry {
+                class: entry.class as u32,
+                is_default: entry.is_default,
+                access: entry.access.bits(),
+                name: (!entry.name.is_empty()).then(|| entry.name.to_owned()),
+            }
+        });
         let (is_sticky, permission) = (mode & STICKY != 0, proto::Permission { mode });
         Ok(AclReply {
             acl: proto::acl_reply::Acl {
@@ -130,10 +131,11 @@ impl NamenodeCall<'_> {
             "removeDefaultAcl" => Kind::RemoveDefault,
             _ => Kind::Replace,
         };
-        let entries = request.entries.iter().map(|it| {
+        let entries = request.entries.iter().map(|entry| {
             let (class, access) =
-                (numbered(&acl::Class::ALL, it.class)?, Access::from_bits(it.access));
-            Ok(AclEntry { is_default: it.is_default, class, name: it.name(), access }.to_string())
+                (numbered(&acl::Class::ALL, entry.class)?, Access::from_bits(entry.access));
+            Ok(AclEntry { is_default: entry.is_default, class, name: entry.name(), access }
+                .to_string())
         });
         let entries = entries.collect::<Result<_>>()?;
         self.change(&request.path, Action::EditAcl(AclEdit { kind: kind.into(), entries })).await

@@ -15,11 +15,11 @@ impl NamenodeCall<'_> {
     /// Lists the buckets. Clients put the trash of a path into the snapshottable directory above it, which is where Ozone has it.
     pub(super) async fn snapshottable_directories(&self, _: Empty) -> Result<SnapshottableReply> {
         let listing = self.namespace.snapshottable_listing().await?.into_iter();
-        let directories = Vec::from_iter(listing.map(|it| snapshottable_reply::Directory {
-            status: self.encode(it.entry),
+        let directories = Vec::from_iter(listing.map(|directory| snapshottable_reply::Directory {
+            status: self.encode(directory.entry),
             quota: SNAPSHOTS_MAX,
-            count: it.snapshots,
-            parent: it.parent.into(),
+            count: directory.snapshots,
+            parent: directory.parent.into(),
         }));
         Ok(SnapshottableReply { listing: snapshottable_reply::Listing { directories } })
     }
@@ -75,10 +75,10 @@ impl NamenodeCall<'_> {
 
     pub(super) async fn diff(&self, request: SnapshotRequest) -> Result<DiffReply> {
         let entries = self.differences(&request).await?.into_iter();
-        let entries = entries.map(|it| diff_reply::Entry {
-            label: ["M", "+", "-", "R"][it.kind() as usize].to_owned(),
-            path: it.path,
-            target: it.target,
+        let entries = entries.map(|difference| diff_reply::Entry {
+            label: ["M", "+", "-", "R"][difference.kind() as usize].to_owned(),
+            path: difference.path,
+            target: difference.target,
         });
         let (from, to) = (request.name().to_owned(), request.new_name().to_owned());
         Ok(DiffReply {

@@ -215,13 +215,13 @@ impl NamenodeCall<'_> {
     /// Whether an earlier attempt of this `complete` call has closed the file. As in HDFS, a first attempt is accepted too if the file is empty.
     async fn is_complete(&self, file: &FileRef, length: Option<u64>) -> bool {
         let text = self.namespace.path_of(file.id).await.unwrap_or_else(|_| file.path.clone());
-        self.namespace.file_status(&Path { text, is_raw: false }).await.is_ok_and(|it| {
-            let is_same = [0, file.id].contains(&self.namespace.file_id(&it))
-                && length.is_none_or(|length| length == it.length);
+        self.namespace.file_status(&Path { text, is_raw: false }).await.is_ok_and(|entry| {
+            let is_same = [0, file.id].contains(&self.namespace.file_id(&entry))
+                && length.is_none_or(|length| length == entry.length);
             !LOCAL_IDS.contains(&file.id)
                 && is_same
-                && !it.is_open
-                && (self.context.retry_count > 0 || it.length == 0)
+                && !entry.is_open
+                && (self.context.retry_count > 0 || entry.length == 0)
         })
     }
 

@@ -293,7 +293,8 @@ impl Namespace {
             return Err(Class::IllegalArgument
                 .with(format!("Illegal value for nsQuota or ssQuota : {names} and {bytes}")));
         }
-        let [names, bytes] = [names, bytes].map(|it| Some(it).filter(|it| *it != i64::MAX));
+        let [names, bytes] =
+            [names, bytes].map(|quota| Some(quota).filter(|quota| *quota != i64::MAX));
         found(self.change(path, Action::SetQuota(Quota { names, bytes })).await)?.ok_or_else(|| {
             Class::FileNotFound.with(format!("Directory does not exist: {}", path.text))
         })

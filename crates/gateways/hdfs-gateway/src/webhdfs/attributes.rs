@@ -87,9 +87,9 @@ impl WebHdfsRequest {
             "REMOVEDEFAULTACL" => acl(Kind::RemoveDefault, ""),
             "REMOVEXATTR" => Action::RemoveXattr(name()?),
             "SETXATTR" => {
-                let value = self.text("xattr.value").map(|it| {
-                    decode_value(it)
-                        .ok_or_else(|| invalid("xattr.value", it, "text, hex or base64"))
+                let value = self.text("xattr.value").map(|encoded| {
+                    decode_value(encoded)
+                        .ok_or_else(|| invalid("xattr.value", encoded, "text, hex or base64"))
                 });
                 let flags = self.required("flag")?.to_ascii_uppercase();
                 let xattr = Some(Xattr { name: name()?, value: value.transpose()? });

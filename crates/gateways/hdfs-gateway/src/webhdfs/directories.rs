@@ -17,20 +17,20 @@ pub async fn snapshots(namespace: &Namespace, path: &Path) -> Result<Value> {
 }
 
 pub async fn snapshottable(namespace: &Namespace) -> Result<Value> {
-    let directories = namespace.snapshottable_listing().await?.into_iter().map(|it| {
+    let directories = namespace.snapshottable_listing().await?.into_iter().map(|directory| {
         json!({
-            "dirStatus": status_json(namespace, &it.entry), "parentFullPath": it.parent,
-            "snapshotNumber": it.snapshots, "snapshotQuota": SNAPSHOTS_MAX,
+            "dirStatus": status_json(namespace, &directory.entry), "parentFullPath": directory.parent,
+            "snapshotNumber": directory.snapshots, "snapshotQuota": SNAPSHOTS_MAX,
         })
     });
     Ok(json!({"SnapshottableDirectoryList": Vec::from_iter(directories)}))
 }
 
 pub async fn trash_roots(namespace: &Namespace, of_all_users: bool) -> Result<Value> {
-    let roots = namespace.trash_roots(of_all_users).await?.into_iter().map(|(path, it)| {
+    let roots = namespace.trash_roots(of_all_users).await?.into_iter().map(|(path, entry)| {
         json!({
-            "path": path, "isdir": true, "length": 0, "blocksize": 0, "block_replication": 0, "owner": it.owner, "group": it.group,
-            "permission": format!("{:o}", it.mode), "modification_time": it.modification_time, "access_time": it.access_time,
+            "path": path, "isdir": true, "length": 0, "blocksize": 0, "block_replication": 0, "owner": entry.owner, "group": entry.group,
+            "permission": format!("{:o}", entry.mode), "modification_time": entry.modification_time, "access_time": entry.access_time,
         })
     });
     Ok(json!({"Paths": Vec::from_iter(roots)}))

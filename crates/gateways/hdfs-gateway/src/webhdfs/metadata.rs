@@ -73,8 +73,8 @@ pub async fn list(namespace: Namespace, call: WebHdfsRequest) -> Result<Response
                 };
                 let mut text = String::new();
                 for entry in page.entries.iter().filter(|entry| {
-                    filter.as_ref().is_none_or(|it| {
-                        it.matches(if entry.name.is_empty() {
+                    filter.as_ref().is_none_or(|pattern| {
+                        pattern.matches(if entry.name.is_empty() {
                             split(&path.text).1
                         } else {
                             &entry.name
@@ -179,9 +179,9 @@ pub async fn read(
         "GETSNAPSHOTDIFF" => {
             let [from, to] =
                 ["oldsnapshotname", "snapshotname"].map(|name| call.text(name).unwrap_or_default());
-            let entries = namespace.snapshot_diff(path, from, to).await?.into_iter().map(|it| {
-                let mut entry = json!({"type": it.kind().as_str_name(), "sourcePath": it.path});
-                it.target.into_iter().for_each(|target| entry["targetPath"] = target.into());
+            let entries = namespace.snapshot_diff(path, from, to).await?.into_iter().map(|difference| {
+                let mut entry = json!({"type": difference.kind().as_str_name(), "sourcePath": difference.path});
+                difference.target.into_iter().for_each(|target| entry["targetPath"] = target.into());
                 entry
             });
             json!({"SnapshotDiffReport": {"snapshotRoot": path.text, "fromSnapshot": from, "toSnapshot": to, "diffList": Vec::from_iter(entries)}})

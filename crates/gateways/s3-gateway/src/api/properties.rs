@@ -22,7 +22,7 @@ use crate::sse::encryption;
 
 /// The standard headers that are stored with an object, each with its property name. These names
 /// contain capitals, so they cannot collide with user metadata, which is lowercase.
-const KEPT: [(&str, &str); 7] = [
+const STORED_HEADERS: [(&str, &str); 7] = [
     ("content-type", "Content-Type"),
     ("cache-control", "Cache-Control"),
     ("content-disposition", "Content-Disposition"),
@@ -54,7 +54,7 @@ pub const OF_VERSION: [&str; 7] =
 pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     let mut properties = BTreeMap::new();
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).trim().to_owned();
-    for (header, property) in KEPT {
+    for (header, property) in STORED_HEADERS {
         let Some(value) = headers.get(header).map(text) else { continue };
         let value = match header {
             "content-encoding" => without_chunks(&value),
@@ -120,7 +120,7 @@ pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> H
         {
             return None;
         }
-        let kept = KEPT.iter().find(|(_, known)| known == property);
+        let kept = STORED_HEADERS.iter().find(|(_, known)| known == property);
         let name = match kept {
             Some((header, _)) => (*header).to_owned(),
             None if property == part_checksums::TYPE

@@ -22,11 +22,11 @@ use crate::authn::signature::{Kind, Signed};
 use crate::http::errors;
 
 /// How long a signing key is cached, and so how long a revoked access key keeps working.
-const KEPT: Duration = Duration::from_secs(10);
-const KEPT_MAX: usize = 10_000;
+const KEY_LIFETIME: Duration = Duration::from_secs(10);
+const KEYS_CACHED_MAX: usize = 10_000;
 /// How long the gateway assumes that the OM is a Java one before it probes again. The OM may have
 /// been replaced by Ozonide's in the meantime.
-const JAVAS_FOR: Duration = Duration::from_secs(60);
+const JAVA_OM_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The result of a successful signature verification.
 pub struct Proven {
@@ -35,7 +35,7 @@ pub struct Proven {
     pub key: Option<SigningKey>,
     pub credential: Credential,
     /// Whether the signature must be forwarded with each OM request, as a Java OM requires.
-    pub goes_along: bool,
+    pub forwards_signature: bool,
 }
 
 /// Whether a verification may use the cache. A key that was just revoked must not create another.
@@ -50,7 +50,7 @@ pub struct Keys {
     client: OzoneClient,
     /// When the OM last rejected a signing request as an unknown command, which shows that it is a
     /// Java OM.
-    javas: Mutex<Option<Instant>>,
+    java_om_seen: Mutex<Option<Instant>>,
     /// The cached signing keys, each with the end of its validity.
     known: Cache<(String, Scope), (Instant, SigningKey, Credential)>,
     uses: LastUses,
@@ -77,7 +77,7 @@ impl Keys {
     /// Creates a verifier that gets signing keys from the OM of `client`.
     pub fn new(client: OzoneClient) -> Self {
         let uses = LastUses::new(client.clone());
-        Self { client, javas: Mutex::default(), known: Cache::new(KEPT_MAX), uses }
+        Self { client, java_om_seen: Mutex::default(), known: Cache::new(KEYS_CACHED_MAX), uses }
     }
 
     /// Asks the OM to sign with a long-term access key.
@@ -109,8 +109,9 @@ impl Keys {
                 signature,
                 Credential::of_user(id, user.policies.iter().chain(&user.group_policies))?,
             )),
-            Err(error) if is_unknown_question(&error) => {
-                *self.javas.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            Err(error) if is_unknown_to_java_om(&error) => {
+                *self.java_om_seen.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some(Instant::now());
                 let text = "a Java Ozone Manager supports only Signature Version 4";
                 Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
             }
@@ -242,16 +243,17 @@ impl Keys {
                 Box::pin(self.sign_with_key(id, SignFor::Scope { day, region, service })).await?;
             (SigningKey::from_bytes(key), credential)
         };
-        let left = credential
-            .expires
-            .map_or(KEPT, |expires| Duration::from_millis(expires.saturating_sub(times::now())));
-        self.known.insert(cache_key, (asked + left.min(KEPT), key.clone(), credential.clone()));
+        let left = credential.expires.map_or(KEY_LIFETIME, |expires| {
+            Duration::from_millis(expires.saturating_sub(times::now()))
+        });
+        self.known
+            .insert(cache_key, (asked + left.min(KEY_LIFETIME), key.clone(), credential.clone()));
         Ok((key, credential))
     }
 
-    fn asks_java(&self) -> bool {
-        let since = self.javas.lock().unwrap_or_else(PoisonError::into_inner);
-        since.is_some_and(|since| since.elapsed() < JAVAS_FOR)
+    fn has_java_om(&self) -> bool {
+        let since = self.java_om_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        since.is_some_and(|since| since.elapsed() < JAVA_OM_LIFETIME)
     }
 
     /// Verifies a signature by sending it to a Java OM.
@@ -261,7 +263,7 @@ impl Keys {
             Ok(_) => Ok(Proven {
                 key: None,
                 credential: Credential::of_user(&signed.id, std::iter::empty())?,
-                goes_along: true,
+                forwards_signature: true,
             }),
             Err(error) if error.status() == Some(Status::InvalidToken) => Err(wrong_signature()),
             Err(error) => Err(errors::of(error)),
@@ -283,11 +285,11 @@ impl Keys {
         // A Java OM can verify only SigV4 requests, without temporary credentials or POST Object
         // forms.
         let for_java = signed.text.starts_with("AWS4-") && token.is_none();
-        if for_java && self.asks_java() {
+        if for_java && self.has_java_om() {
             return self.check_by_java(signed).await;
         }
         match self.check_here(signed, token, freshness).await {
-            Err(_) if for_java && self.asks_java() => self.check_by_java(signed).await,
+            Err(_) if for_java && self.has_java_om() => self.check_by_java(signed).await,
             checked => checked,
         }
     }
@@ -319,7 +321,7 @@ impl Keys {
             if credential.role.is_none() {
                 self.uses.note(&credential.access_key);
             }
-            return Ok(Proven { key, credential, goes_along: false });
+            return Ok(Proven { key, credential, forwards_signature: false });
         }
         Err(wrong_signature())
     }
@@ -359,6 +361,6 @@ fn wrong_signature() -> S3Error {
 }
 
 /// Whether an error is how a Java OM rejects a request type that it does not know.
-fn is_unknown_question(error: &ClientError) -> bool {
+fn is_unknown_to_java_om(error: &ClientError) -> bool {
     matches!(error, ClientError::Rpc(..)) && rejections::is_unknown_request_type(&error.to_string())
 }

@@ -13,14 +13,14 @@ use crate::service::Service;
 
 /// How long a tenant access id is cached, and so how long a revoked tenant administrator keeps that
 /// role.
-const KEPT: Duration = Duration::from_secs(10);
+const TENANT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Resolves tenant access ids through the OM, and caches the results.
 pub struct Tenants(Recent<S3Context>);
 
 impl Default for Tenants {
     fn default() -> Self {
-        Self(Recent::new(KEPT))
+        Self(Recent::new(TENANT_LIFETIME))
     }
 }
 
@@ -32,7 +32,7 @@ impl Tenants {
     /// The OM request failed.
     pub async fn enter(
         &self,
-        usual: &Service,
+        default_service: &Service,
         request: &mut RequestContext,
     ) -> S3Result<Option<Service>> {
         let Some(caller) = request.caller.as_mut().filter(|caller| caller.id.contains(DELIMITER))
@@ -43,7 +43,7 @@ impl Tenants {
             Some(known) => known,
             None => self.0.keep(
                 caller.id.to_string(),
-                usual.client_of(caller).s3_context().await.map_err(errors::of)?,
+                default_service.client_of(caller).s3_context().await.map_err(errors::of)?,
             ),
         };
         if context.user.contains(DELIMITER) {
@@ -52,6 +52,6 @@ impl Tenants {
         }
         caller.id = context.user.as_str().into();
         request.credential.get_or_insert_default().is_tenant_admin = context.is_tenant_admin;
-        Ok(Some(usual.in_volume(&context.volume)))
+        Ok(Some(default_service.in_volume(&context.volume)))
     }
 }

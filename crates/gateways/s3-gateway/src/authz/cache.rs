@@ -10,8 +10,8 @@ use quick_cache::sync::Cache;
 
 /// How long a bucket is cached, and so how long a change made through another gateway can go
 /// unnoticed.
-const KEPT: Duration = Duration::from_secs(1);
-const KEPT_MAX: usize = 10_000;
+const ENTRY_LIFETIME: Duration = Duration::from_secs(1);
+const ENTRIES_MAX: usize = 10_000;
 
 /// A cache by name whose entries expire after a fixed time.
 pub struct Recent<T> {
@@ -22,7 +22,7 @@ pub struct Recent<T> {
 impl<T> Recent<T> {
     /// Creates an empty cache whose entries expire after `kept`.
     pub fn new(kept: Duration) -> Self {
-        Self { kept, known: Cache::new(KEPT_MAX) }
+        Self { kept, known: Cache::new(ENTRIES_MAX) }
     }
 
     /// Returns the cached value for `name`, unless it has expired.
@@ -59,9 +59,9 @@ impl KnownBuckets {
     pub fn new(volume: &str) -> Self {
         Self {
             volume: volume.into(),
-            of_all_volumes: Arc::new(Recent::new(KEPT)),
+            of_all_volumes: Arc::new(Recent::new(ENTRY_LIFETIME)),
             changes: Arc::default(),
-            refresher: Refresher::new(KEPT),
+            refresher: Refresher::new(ENTRY_LIFETIME),
         }
     }
 
@@ -136,10 +136,10 @@ mod tests {
     fn a_full_cache_stays_bounded_and_keeps_the_entry_in_use() {
         let cache = Recent::new(Duration::MAX);
         cache.keep("busy".to_owned(), 0);
-        for number in 0..3 * KEPT_MAX {
+        for number in 0..3 * ENTRIES_MAX {
             assert!(cache.get("busy").is_some(), "evicted after {number} insertions");
             cache.keep(number.to_string(), number);
         }
-        assert!(cache.known.len() < 2 * KEPT_MAX);
+        assert!(cache.known.len() < 2 * ENTRIES_MAX);
     }
 }

@@ -72,8 +72,9 @@ pub fn context_of(
     }
     let request = RequestContext::of(extensions);
     // A read ignores the parameters of other operations, so they must not satisfy a condition.
-    let is_evaluated =
-        |name: &str| request.operation.is_some_and(|it| it.parameters().any(|known| known == name));
+    let is_evaluated = |name: &str| {
+        request.operation.is_some_and(|operation| operation.parameters().any(|known| known == name))
+    };
     for (name, value) in form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()) {
         if ["prefix", "delimiter", "max-keys", "versionId"].contains(&&*name) && is_evaluated(&name)
         {

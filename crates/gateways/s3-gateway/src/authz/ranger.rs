@@ -84,7 +84,7 @@ async fn read_acl(
     let error = client.acls(&AclObject { kind, store: StoreType::Ozone, path }).await.err();
     // A missing key is not an error here: it may still have versions, and the handler reports it.
     error
-        .filter(|it| it.status().is_none_or(|it| it == Status::PermissionDenied))
+        .filter(|error| error.status().is_none_or(|status| status == Status::PermissionDenied))
         .map_or(Ok(()), Err)
 }
 

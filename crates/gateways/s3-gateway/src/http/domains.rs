@@ -31,8 +31,9 @@ impl S3Host for Domains {
             |name: &&str| self.names.iter().any(|domain| name.ends_with(domain.as_str()));
         let without_port = host.rsplit_once(':').map(|(name, _)| name).filter(is_known);
         let parsed = self.parser.parse_host_header(without_port.unwrap_or(host));
-        let is_usable =
-            parsed.as_ref().is_ok_and(|it| it.bucket().is_none_or(|name| !name.contains(':')));
+        let is_usable = parsed
+            .as_ref()
+            .is_ok_and(|virtual_host| virtual_host.bucket().is_none_or(|name| !name.contains(':')));
         // Another name with a port is that of the gateway, since it cannot be a bucket's.
         if !is_usable && host.contains(':') { Ok(VirtualHost::new(host)) } else { parsed }
     }

@@ -331,8 +331,8 @@ fn parse_date(text: &str) -> Option<DateTime<Utc>> {
     let obsolete = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
     let obsolete =
         || obsolete.iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok());
-    let usual = DateTime::parse_from_rfc2822(text).ok().map(|time| time.to_utc());
-    usual.or_else(|| obsolete().map(|time| time.and_utc()))
+    let rfc_2822 = DateTime::parse_from_rfc2822(text).ok().map(|time| time.to_utc());
+    rfc_2822.or_else(|| obsolete().map(|time| time.and_utc()))
 }
 
 /// Formats a time as an HTTP date.

@@ -48,7 +48,7 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 pub struct Server {
     adapter: Adapter,
     /// The service for the default S3 volume, which callers without a tenant use.
-    usual: Service,
+    default_service: Service,
     tenants: Tenants,
     cors: CorsRules,
     pub(crate) client: OzoneClient,
@@ -78,7 +78,7 @@ impl Server {
             rate: Rate::new(settings.rate),
             sha256_lanes: Lanes::with_backlog(service.budgets.hash_backlog_bytes),
             adapter: Adapter::new(service.clone())?,
-            usual: service,
+            default_service: service,
             tenants: Tenants::default(),
             cors,
             client,
@@ -95,7 +95,8 @@ impl Server {
     pub fn router(self: Arc<Self>) -> Router {
         Router::new().fallback(move |request: Request<axum::body::Body>| {
             let server = Arc::clone(&self);
-            let has_events = !server.usual.webhooks.is_empty() && !request.method().is_safe();
+            let has_events =
+                !server.default_service.webhooks.is_empty() && !request.method().is_safe();
             let response =
                 move || async move { server.answer(request).await.map(axum::body::Body::new) };
             async move {
@@ -113,10 +114,12 @@ impl Server {
         tracing::debug!(method = %request.method(), path = request.uri().path(), "request");
         let of_tenant = self
             .tenants
-            .enter(&self.usual, RequestContext::of_mut(request.extensions_mut()))
+            .enter(&self.default_service, RequestContext::of_mut(request.extensions_mut()))
             .await?;
         if of_tenant.is_none() {
-            self.usual.recognize_admin(RequestContext::of_mut(request.extensions_mut())).await?;
+            self.default_service
+                .recognize_admin(RequestContext::of_mut(request.extensions_mut()))
+                .await?;
         }
         let of_tenant = of_tenant
             .map(Adapter::new)
@@ -129,7 +132,7 @@ impl Server {
 
     /// The signature verifier; `None` if signatures are not checked.
     fn keys(&self) -> Option<&Keys> {
-        self.usual.checks_signatures().then_some(&self.keys)
+        self.default_service.checks_signatures().then_some(&self.keys)
     }
 
     /// Enforces the header size limit and the request rate limit, before authentication.
@@ -159,18 +162,19 @@ impl Server {
         if let Err(rejection) = self.check_limits(&parts) {
             return complete(Err(rejection), &id);
         }
-        if let Err(failure) = self.usual.refresh_guards().await {
+        if let Err(failure) = self.default_service.refresh_guards().await {
             return complete(Err(failure), &id);
         }
         if self.keys().is_none()
             && let Err(rejection) =
-                cross_site::check(&self.usual.settings, &self.cors, &self.adapter, &parts).await
+                cross_site::check(&self.default_service.settings, &self.cors, &self.adapter, &parts)
+                    .await
         {
             return complete(Err(rejection), &id);
         }
         let boundary = post_object::boundary(&parts);
         let (body_limits, body) =
-            BodyLimits::watch(body, &self.usual.budgets.documents, boundary.is_some());
+            BodyLimits::watch(body, &self.default_service.budgets.documents, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
             remote: parts.extensions.get().copied(),
@@ -236,7 +240,8 @@ impl Server {
             (Some(keys), Some(signed)) => {
                 let proven = keys.check(&signed, token.as_deref(), freshness).await?;
                 context.sign_in(proven.credential);
-                if let Some(caller) = context.caller.as_mut().filter(|_| proven.goes_along) {
+                if let Some(caller) = context.caller.as_mut().filter(|_| proven.forwards_signature)
+                {
                     caller.signed = Some(Arc::new(signed.clone()));
                 }
                 Ok(Some((signed, proven.key)))
@@ -288,8 +293,8 @@ impl Server {
                     "IAM and STS requests require Signature Version 4",
                 ));
             }
-            let keys = self.usual.has_access_control().then_some(&self.keys);
-            self.iam.answer(&self.usual, &self.tenants, keys, &parts, &parameters).await
+            let keys = self.default_service.has_access_control().then_some(&self.keys);
+            self.iam.answer(&self.default_service, &self.tenants, keys, &parts, &parameters).await
         };
         let answered = answered.await;
         let name = operation(if action.is_empty() { "call_of_iam" } else { &action });

@@ -10,18 +10,18 @@ use super::{Answer, Call};
 
 fn fields(key: &AccessKey) -> String {
     let status = if key.is_disabled { "Inactive" } else { "Active" };
-    let own = [
+    let extensions = [
         key.expires.map(|it| time("Expiration", it)),
         key.policy.as_ref().map(|it| document("Policy", it)),
         Some(&key.description).filter(|it| !it.is_empty()).map(|it| text("Description", it)),
     ];
-    let usual = [
+    let standard = [
         text("UserName", &key.user),
         text("AccessKeyId", &key.id),
         text("Status", status),
         time("CreateDate", key.created),
     ];
-    usual.into_iter().chain(own.into_iter().flatten()).collect()
+    standard.into_iter().chain(extensions.into_iter().flatten()).collect()
 }
 
 /// Serves `GetAccessKeyLastUsed`. Only the time is recorded, so the service and the region are `N/A`, as at AWS for an unused key.

@@ -114,10 +114,10 @@ impl Events {
     }
 
     fn record(&self, event: impl FnOnce() -> Event) {
-        self.with(|it| {
+        self.with(|recorded| {
             let event = event();
-            let sequencer = sequencer::format(it.indexes.of(&event.key));
-            it.events.push(Event { sequencer, ..event });
+            let sequencer = sequencer::format(recorded.indexes.of(&event.key));
+            recorded.events.push(Event { sequencer, ..event });
         });
     }
 

@@ -181,7 +181,9 @@ impl Service {
         let Ok(bucket) = self.bucket_of_request(request, bucket).await else { return false };
         let found: Option<ServerSideEncryptionConfiguration> =
             configuration::read(&bucket.metadata, ENCRYPTION).unwrap_or_default();
-        found.is_some_and(|it| it.rules.iter().any(|rule| rule.bucket_key_enabled == Some(true)))
+        found.is_some_and(|configuration| {
+            configuration.rules.iter().any(|rule| rule.bucket_key_enabled == Some(true))
+        })
     }
 
     /// Returns the bucket's default encryption, which applies to writes without SSE headers.

@@ -284,8 +284,8 @@ impl Provider {
         let (id_token, own) = (id_token.to_owned(), claims.texts());
         let mut proof =
             Proof { id_token, access_token: None, withheld: Vec::new(), claims, expires_ms };
-        let is_thin = proof.claims.get(&self.groups_claim).is_none();
-        let Some(access_token) = tokens.access_token.as_ref().filter(|_| is_thin) else {
+        let lacks_groups = proof.claims.get(&self.groups_claim).is_none();
+        let Some(access_token) = tokens.access_token.as_ref().filter(|_| lacks_groups) else {
             return Ok(proof);
         };
         match self.issuer.add_user_info(&mut proof.claims, access_token).await {

@@ -219,7 +219,9 @@ impl Explainer {
                     credential
                 });
                 (
-                    credential.and_then(|it| key.map_or(Ok(it.clone()), |key| it.with_key(&key))),
+                    credential.and_then(|credential| {
+                        key.map_or(Ok(credential.clone()), |key| credential.with_key(&key))
+                    }),
                     names,
                 )
             }
@@ -229,8 +231,9 @@ impl Explainer {
 
     async fn case(&self, attempt: &Attempt<'_>) -> anyhow::Result<Case> {
         self.0.refresh_guards().await.map_err(to_anyhow)?;
-        let is_in_bucket = |it: &Action| {
-            *it != Action::ListAllMyBuckets && (*it != Action::CreateBucket || self.0.is_account())
+        let is_in_bucket = |action: &Action| {
+            *action != Action::ListAllMyBuckets
+                && (*action != Action::CreateBucket || self.0.is_account())
         };
         let unknown = || {
             format!(
