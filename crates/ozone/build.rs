@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Names the commit in a build from a source archive.
+/// The environment variable that names the commit in a build from a source archive.
 const VARIABLE: &str = "OZONIDE_COMMIT";
 const DIGITS: usize = 12;
-/// The workspace, from the directory in which Cargo runs this script.
+/// The root of the workspace, relative to the directory in which Cargo runs this script.
 const ROOT: &str = "../..";
 
 fn main() {
@@ -17,15 +17,15 @@ fn main() {
 }
 
 fn checked_out() -> Option<String> {
-    // Otherwise git would report a repository into which the sources were merely unpacked.
+    // Without this check, git would report the commit of an enclosing repository into which the sources were unpacked.
     if !Path::new(ROOT).join(".git").exists() {
         return None;
     }
-    // A branch has no file while it is packed, or with reftables; the next commit then changes one of the last two.
+    // A branch has no file while it is packed, or with reftables. The next commit then changes `logs/HEAD` or `reftable`.
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
     for name in branch.as_deref().into_iter().chain(["HEAD", "logs/HEAD", "reftable"]) {
         let path = Path::new(ROOT).join(git(&["rev-parse", "--git-path", name])?);
-        // Cargo takes a missing file for one that has changed.
+        // Cargo treats a missing file as changed, and would run this script for every build.
         if path.exists() {
             println!("cargo::rerun-if-changed={}", path.display());
         }

@@ -12,7 +12,7 @@ use ozone_debug::RangerFiles;
 use ranger_plugin::Document;
 
 const DAEMONS: [&str; 6] = ["om", "scm", "datanode", "s3g", "httpfs", "recon"];
-/// What means nothing to Ranger's plugin, and so nothing to an OM that uses Ranger.
+/// The settings that Ranger's plugin ignores, and that an OM which uses Ranger therefore ignores too.
 const IGNORED_WITH_RANGER: [&str; 6] = [
     "ozone.blacklist.users",
     "ozone.blacklist.groups",
@@ -30,7 +30,7 @@ pub struct CheckMigrationArgs {
     pub ranger_export: Vec<PathBuf>,
 }
 
-/// From the worst.
+/// What a finding means for the migration, ordered from the most severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Consequence {
     Rejected,
@@ -85,7 +85,7 @@ impl Report {
         Ok(())
     }
 
-    /// Returns the file in which the plugin has cached the policies.
+    /// Checks the settings that concern Ranger, and returns the file in which the plugin caches the policies.
     fn add_ranger_settings(&mut self, conf: &Configuration) -> anyhow::Result<Option<PathBuf>> {
         for key in IGNORED_WITH_RANGER {
             let line = format!("{key} on the OMs (as in Java Ozone, Ranger alone decides there)");

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 const S3: &str = "ozonide.s3.embedded";
-/// It leaves the datanode half of the time that the process has to stop.
+/// The default drain timeout of the embedded S3 gateway. It leaves the datanode half of the time that the process has to stop.
 const S3_DRAIN_TIMEOUT: &str = "4s";
 const S3_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -32,7 +32,7 @@ pub fn names(conf: &Configuration, name: &str) -> Result<Vec<&'static str>, Conf
 #[derive(Default)]
 pub struct Embedded {
     hdfs: Option<HdfsGateway>,
-    /// The task of the S3 gateway, and what stops it.
+    /// The task of the S3 gateway, and the sender that stops it when dropped.
     s3: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
     own_runtime: Option<Runtime>,
 }
@@ -51,7 +51,7 @@ impl Embedded {
         Ok(this)
     }
 
-    /// They get their own threads, so that computing checksums does not delay the datanode's Raft traffic.
+    /// Starts a datanode's gateways. They get their own threads, so that computing checksums does not delay the datanode's Raft traffic.
     pub async fn in_datanode(conf: &Configuration, datanode: &Datanode) -> anyhow::Result<Self> {
         let mut this = Self::default();
         let names = names(conf, "datanode")?;
@@ -100,7 +100,7 @@ impl Embedded {
         Ok(())
     }
 
-    /// Call this before the daemon stops. Its threads end when this is dropped.
+    /// Stops the gateways. Call this before the daemon stops. The gateways' threads end when `self` is dropped.
     pub async fn shutdown(&mut self) {
         let hdfs = OptionFuture::from(self.hdfs.take().map(HdfsGateway::shutdown));
         // Dropping the sender stops the task.
@@ -109,7 +109,7 @@ impl Embedded {
     }
 }
 
-/// The gateway may have to wait for the Ozone Managers. The datanode serves meanwhile, and also if the gateway fails to start.
+/// Runs the S3 gateway until `stopped` resolves. The datanode serves while the gateway waits for the Ozone Managers, and also if the gateway fails to start.
 async fn serve_s3(
     conf: Configuration,
     (uuid, transport): (String, Arc<dyn Transport>),
@@ -137,7 +137,7 @@ async fn serve_s3(
 
 impl Drop for Embedded {
     fn drop(&mut self) {
-        // Dropping a runtime blocks, which async code must not.
+        // Dropping a runtime blocks, which is not allowed in async code.
         if let Some(runtime) = self.own_runtime.take() {
             runtime.shutdown_background();
         }

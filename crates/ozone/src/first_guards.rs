@@ -10,16 +10,16 @@ use ozone_config::Configuration;
 use s3_identities::manifest::Environment;
 use tokio::time::{Instant, sleep};
 
-/// As for the users and buckets, which wait for the same Ozone Managers.
+/// How long to wait for the Ozone Managers. The creation of the variables' users and buckets waits equally long.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const FINALIZATION_INTERVAL: Duration = Duration::from_secs(2);
-/// Java Ozone logs every request for the guards.
+/// The retry interval for a leader that does not support guards. It is long, because Java Ozone logs every such request.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
 /// The first feature level that has users. A new cluster is below it until its Ozone Managers have seen each other.
 const LEVEL_OF_USERS: u32 = 5;
 
-/// `conf` is that of the S3 gateway. A cluster that cannot store guards yet is left to the settings.
+/// Stores the guards; `conf` is the S3 gateway's configuration. On a cluster that cannot store guards yet, only the gateway's settings apply.
 pub async fn store(conf: &Configuration) -> anyhow::Result<()> {
     let (environment, has_access_control) =
         (Environment::default(), guards::setting(conf)? == Some(true));
@@ -45,7 +45,7 @@ pub async fn store(conf: &Configuration) -> anyhow::Result<()> {
     }
 }
 
-/// Returns false if it is too early.
+/// Tries once to store the guards. Returns false if a new cluster has not reached the feature level yet, and the caller must retry.
 async fn attempt(
     client: &OzoneClient,
     wants_account: bool,
@@ -94,7 +94,7 @@ async fn store_administrator(
     }
 }
 
-/// Without this, the next start without the variables would have no administrator, or a former one.
+/// Stores the administrator once the cluster is finalized. Otherwise the next start without the variables would have no administrator, or a former one.
 async fn store_once_finalized(client: OzoneClient, name: String) {
     loop {
         let pause = match client.guards().await {

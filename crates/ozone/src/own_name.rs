@@ -1,4 +1,4 @@
-//! Holds a daemon's start until the names that it needs lead to this machine.
+//! Delays a daemon's start until the host names that it needs resolve to this machine.
 //!
 //! A machine can boot before its DNS, and the name of a replaced pod is missing or has the old address for as long as caches keep it.
 
@@ -15,7 +15,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A setting, and the hosts of which one must be this machine.
 type Needed = (&'static str, Vec<String>);
 
-/// Returns after `limit` in any case, so that the start reports a name that stays wrong. So it does with a malformed setting.
+/// Waits for the names, but at most for `limit`, and not at all if a setting is malformed. The daemon's start then reports the error.
 pub async fn wait(conf: &Configuration, daemon: &str, limit: Duration) {
     let (began, mut warned) = (Instant::now(), None::<Instant>);
     for (key, hosts) in needed(conf, daemon).unwrap_or_default() {

@@ -88,7 +88,8 @@ impl Manifest {
             path.display()
         );
         let manifest: Self = serde_json::from_value(value).with_context(corrupt)?;
-        let is_below = |it: &Path| it.components().all(|part| matches!(part, Component::Normal(_)));
+        let is_below =
+            |path: &Path| path.components().all(|part| matches!(part, Component::Normal(_)));
         let mut files = manifest.om.iter().chain(&manifest.scm);
         ensure!(
             files

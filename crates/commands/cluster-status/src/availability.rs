@@ -1,4 +1,4 @@
-//! What clients can read and write, by SCM's probes of the datanodes. The operator's machine need not reach those.
+//! What clients can read and write, according to SCM's probes of the datanodes. The operator's machine need not reach the datanodes itself.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +11,17 @@ use serde_json::Value;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Availability {
-    /// Their UUIDs.
+    /// The UUIDs of the datanodes that SCM cannot reach.
     pub unreachable_datanodes: BTreeSet<String>,
-    /// The containers with too few reachable replicas.
+    /// The number of containers with too few reachable replicas.
     pub unreadable_containers: u64,
-    /// SCM has stopped counting.
+    /// Whether SCM has stopped counting at its limit, so that more containers may be unreadable.
     pub has_more_unreadable: bool,
-    /// Some of those containers.
+    /// The ids of some unreadable containers.
     pub unreadable_samples: Vec<u64>,
     /// The replication configs without a pipeline that can commit.
     pub unwritable_replications: Vec<String>,
-    /// The running datanodes that SCM rejects because another has their id.
+    /// The running datanodes that SCM rejects because another datanode has their id.
     #[serde(default)]
     pub duplicate_datanodes: Vec<DuplicateDatanode>,
 }
@@ -31,15 +31,15 @@ pub struct Availability {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DuplicateDatanode {
-    /// The UUID of both.
+    /// The UUID that both datanodes use.
     pub id: String,
-    /// The host name of the one that serves.
+    /// The host name of the datanode that SCM has accepted.
     pub host: String,
-    /// The host name and address of the one that serves.
+    /// The host name and address of the datanode that SCM has accepted.
     pub owner: String,
-    /// The host name and address of the other.
+    /// The host name and address of the datanode that SCM rejects.
     pub rejected: String,
-    /// For how long SCM has rejected it.
+    /// For how long SCM has rejected the second datanode.
     pub for_seconds: u64,
 }
 

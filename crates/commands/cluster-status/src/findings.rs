@@ -9,14 +9,14 @@ use ozone_http::PageClient;
 use ozone_http::axum::http::{Request, header};
 use ozone_http::diagnosis::{self, Diagnosis, Finding, Kind};
 
-/// Empty for a daemon of Java Ozone or of an earlier release, and for one whose HTTP port is not reachable.
+/// One daemon's report about itself. It is empty for Java Ozone, for an earlier release, and if the daemon's HTTP port is not reachable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     pub diagnosis: Diagnosis,
     pub is_diagnosed: bool,
-    /// How far its clock is ahead of this machine's.
+    /// How far the daemon's clock is ahead of this machine's.
     pub clock_ahead_seconds: Option<i64>,
-    /// See [`crate::unenforced`].
+    /// The positions of the daemon's unenforced settings in the table of [`crate::unenforced`].
     pub unenforced: Option<Vec<u32>>,
 }
 
@@ -49,13 +49,13 @@ impl Findings {
         self.diagnosis.findings.iter().filter(move |finding| finding.kind == kind)
     }
 
-    /// For how long the daemon has found this.
+    /// Returns for how long the daemon has had the finding of this kind about `object`.
     pub fn seconds(&self, kind: Kind, object: &str) -> Option<u64> {
         self.of(kind).find(|finding| finding.object == object).map(|finding| finding.for_seconds)
     }
 }
 
-/// A daemon whose clock is wrong rejects every login, but even its rejections have a date.
+/// Returns a daemon's time from the `Date` header of a response. A daemon whose clock is wrong rejects every login, but its rejections have that header too.
 async fn date_at(client: &PageClient, address: &str) -> Option<u64> {
     let response =
         client.anonymous().send(address, "/health/clock", Request::default()).await.ok()?;
@@ -63,7 +63,7 @@ async fn date_at(client: &PageClient, address: &str) -> Option<u64> {
     chrono::DateTime::parse_from_rfc2822(date).ok()?.timestamp().try_into().ok()
 }
 
-/// With the user's credentials. If there are none, the RPC probes report that.
+/// Returns an HTTP client with the user's credentials. Missing credentials are no error here, because the RPC probes report them.
 pub(crate) fn client(conf: &Configuration) -> anyhow::Result<PageClient> {
     let login = hadoop_auth::is_proven(conf)?.then(|| Login::shared(conf).ok()).flatten();
     PageClient::read(conf, login)

@@ -16,17 +16,17 @@ use crate::Member;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBES_MAX: usize = 128;
 
-/// The process of an HDFS gateway.
+/// The process in which an HDFS gateway runs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HdfsHost {
     Own,
     OzoneManager,
-    /// With its UUID.
+    /// The datanode with this UUID.
     Datanode(String),
 }
 
 impl HdfsHost {
-    /// `None` for another kind of gateway, and for one of a release that does not report this.
+    /// Returns `None` for another kind of gateway, and for a gateway whose release does not report its process.
     pub fn of(gateway: &gateways::Gateway) -> Option<Self> {
         if gateway.kind() != Kind::Hdfs || gateway.advertisement.is_empty() {
             return None;
@@ -44,11 +44,11 @@ impl HdfsHost {
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]
 pub enum GatewayState {
-    /// It does.
+    /// The gateway serves clients.
     Up,
-    /// It was shut down in order.
+    /// The gateway was shut down cleanly.
     Stopped,
-    /// Its heartbeats have ended.
+    /// The gateway's heartbeats have ended without a clean shutdown.
     Down,
 }
 
@@ -65,9 +65,9 @@ pub struct Gateway {
     pub address: String,
     /// Whether it serves.
     pub state: GatewayState,
-    /// At the Ozone Manager that has heard from it last.
+    /// The age of the gateway's newest heartbeat at any Ozone Manager.
     pub seconds_since_heartbeat: u64,
-    /// What the probe of its port has found, if it is not up.
+    /// What the probe of the gateway's port has found, if the gateway is not up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     #[serde(skip)]
@@ -115,7 +115,7 @@ impl Gateway {
         let connected =
             tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(&self.address)).await;
         match connected {
-            // A gateway of Java Ozone or of an earlier release has taken its place.
+            // A gateway of Java Ozone or of an earlier release, which sends no heartbeats, has replaced the stopped one.
             Ok(Ok(_)) if self.state == GatewayState::Stopped => self.state = GatewayState::Up,
             Ok(Ok(_)) => {
                 self.error =
@@ -127,7 +127,7 @@ impl Gateway {
     }
 }
 
-/// Probes only those without heartbeats, since the operator's machine may be unable to reach a gateway that serves.
+/// Lists the gateways. Only those without heartbeats are probed, since the operator's machine may be unable to reach a gateway that serves.
 pub(crate) async fn examine(ozone_managers: &[Member]) -> Vec<Gateway> {
     let mut newest = BTreeMap::new();
     for gateway in ozone_managers.iter().flat_map(|om| &om.gateways) {

@@ -414,12 +414,12 @@ const CONTAINER_HEALTH: [(&str, Severity, &str); 5] = [
 ];
 
 fn of_containers(storage: &Storage, scm: &Findings) -> impl Iterator<Item = Problem> {
-    let closing = scm.of(Kind::ClosingDegraded).map(|it| {
-        let message = format!("{} CLOSING with too few healthy replicas", it.error);
+    let closing = scm.of(Kind::ClosingDegraded).map(|finding| {
+        let message = format!("{} CLOSING with too few healthy replicas", finding.error);
         let action = "they are re-replicated once they have closed";
         let advice = "wait; `ozone admin container list --state CLOSING`";
         problem(Severity::Warning, "containers", &message, action, advice)
-            .lasting(Some(it.for_seconds))
+            .lasting(Some(finding.for_seconds))
     });
     let closed = storage.containers.iter().filter_map(|(health, count)| {
         let (_, severity, action) =

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::Member;
 
-/// Holds and backups.
+/// The cluster's holds and backups.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -22,15 +22,15 @@ pub struct Recovery {
     pub(crate) awaits_restore: bool,
     /// Nothing is deleted until an administrator releases the hold.
     pub on_hold: bool,
-    /// Of several OM services, the oldest.
+    /// The age of the newest backup. With several OM services, this is the greatest of their ages.
     pub newest_backup_age_seconds: Option<u64>,
-    /// Backups whose blocks are kept.
+    /// The number of backups whose blocks are kept.
     pub protected_backups: usize,
-    /// Deleted blocks that are kept for them and for the retention time, on all replicas.
+    /// The size of the deleted blocks that are kept for those backups and for the retention time, on all replicas.
     pub protected_bytes: u64,
 }
 
-/// Why the leader has no archive, or else another member.
+/// Returns the leader's reason for having no archive. If the leader reports none, returns that of another member.
 pub(crate) fn absence(members: &[Member]) -> Option<&NoArchive> {
     let reported =
         members.iter().filter_map(|it| Some((it.role, it.findings.diagnosis.no_archive.as_ref()?)));
@@ -45,8 +45,10 @@ pub(crate) fn summary(archive: Option<&ArchiveState>, members: &[Member]) -> Str
     reported.unwrap_or_else(|| "unknown: the Ozone Managers do not report it".to_owned())
 }
 
-/// What has caused each hold, and since when. An SCM that has lost its history takes every epoch for a new one, so its own hold
-/// stands for all. A requested hold is not named beside that of the restore which it has prepared.
+/// Returns the cause and the start time of each hold.
+///
+/// An SCM that has lost its history treats every epoch as new, so only the hold for that loss is listed.
+/// A requested hold is omitted once the restore that it prepared has added its own.
 pub fn hold_causes(state: &State) -> Vec<(String, u64)> {
     let own = state.holds.iter().find(|hold| hold.is_for_lost_history());
     let holds = own.map_or(&state.holds[..], std::slice::from_ref);

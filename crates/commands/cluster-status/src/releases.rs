@@ -11,9 +11,9 @@ use crate::{Datanode, Gateway, GatewayState, Members, Role};
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct ReleaseInUse {
-    /// `None` for Java Ozone, for earlier releases, and for daemons whose HTTP port is not reachable.
+    /// The release, or `None` for Java Ozone, for earlier releases, and for daemons whose HTTP port is not reachable.
     pub release: Option<Release>,
-    /// Their names, such as `SCM scm1` or `datanode a.example.com`.
+    /// The names of the daemons, such as `SCM scm1` or `datanode a.example.com`.
     pub daemons: Vec<String>,
 }
 

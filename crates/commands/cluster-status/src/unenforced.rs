@@ -1,4 +1,4 @@
-//! The guards of Hadoop and Java Ozone that a site file sets, and that nothing here enforces.
+//! The security settings ("guards") of Hadoop and Java Ozone that a site file sets, but that Ozonide does not enforce.
 //!
 //! ```text
 //!  unenforced.tsv ─► each daemon, at its start ─┬─► its log
@@ -17,9 +17,9 @@ use ozone_http::PageClient;
 
 use crate::{Datanode, Gateway, GatewayState, Members, Problem, Severity};
 
-/// The property in which a daemon shows the positions of its guards. It is no setting.
+/// The property in which a daemon publishes the positions of its unenforced guards. Operators do not set it.
 const PROPERTY: &str = "status.unenforced-settings";
-/// The files beside the site files that have guards.
+/// The configuration files other than the site files that can contain guards.
 const OTHER_FILES: [&str; 3] = ["hadoop-policy.xml", "httpfs-site.xml", "ssl-server.xml"];
 const RESPONSE_BYTES_MAX: usize = 4096;
 
@@ -27,13 +27,12 @@ const RESPONSE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 struct Guard {
     key: &'static str,
-    /// Their subcommands, or `all`.
+    /// The subcommands of the daemons that the guard concerns, separated by commas, or `all`.
     daemons: &'static str,
-    /// `set` for any value but the default, `=VALUE`, `!VALUE`, `<NUMBER`, or `~PART|PART` for a value with such a part.
-    /// `om` is like `set`, for a guard that only the Ozone
-    /// Managers enforce.
+    /// Which values count as a restriction: `set` for any but the default, `=VALUE`, `!VALUE`, `<NUMBER`, or `~PART|PART` for a value with such a part.
+    /// `om` is like `set`, for a guard that only the Ozone Managers enforce.
     condition: &'static str,
-    /// Empty, a key that is set, or `KEY=VALUE`.
+    /// The setting that makes the guard needless: a key that must be set, `KEY=VALUE`, or empty if there is none.
     unless: &'static str,
     advice: &'static str,
 }
@@ -58,11 +57,12 @@ impl Guard {
             ("=", wanted) => value.eq_ignore_ascii_case(wanted),
             ("!", harmless) => value != harmless,
             ("~", parts) => parts.split('|').any(|part| value.contains(part)),
-            // A limit of 0 is none.
-            ("<", usual) => value
-                .parse()
-                .is_ok_and(|it: u64| it > 0 && usual.parse().is_ok_and(|usual: u64| it < usual)),
-            _ => effective_default(self.key).is_none_or(|usual| !value.eq_ignore_ascii_case(usual)),
+            // A limit of 0 means no limit.
+            ("<", bound) => value.parse().is_ok_and(|limit: u64| {
+                limit > 0 && bound.parse().is_ok_and(|bound: u64| limit < bound)
+            }),
+            _ => effective_default(self.key)
+                .is_none_or(|default| !value.eq_ignore_ascii_case(default)),
         }
     }
 
@@ -79,11 +79,11 @@ impl Guard {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct UnenforcedSetting {
-    /// Its position in the table.
+    /// The guard's position in the table.
     pub position: u32,
     /// The configuration key.
     pub key: &'static str,
-    /// It works if the Ozone Managers have it, which only `ozone admin status` can tell.
+    /// Whether the guard takes effect if the Ozone Managers have it too. Only `ozone admin status` can check that.
     pub is_for_oms: bool,
     place: String,
     advice: &'static str,
@@ -105,7 +105,7 @@ pub fn record(
     conf: &mut Configuration,
     daemons: &[&str],
 ) -> Result<Vec<UnenforcedSetting>, ConfigError> {
-    // Such a file may be private to another daemon, and one that needs it reports the error.
+    // An unreadable file is skipped: it may be private to another daemon, and a daemon that needs it reports the error.
     let others = OTHER_FILES.iter().filter_map(|name| conf.of_file(name).ok()?);
     let files: Vec<_> = std::iter::once(conf.clone()).chain(others).collect();
     let mut found = Vec::new();
@@ -129,7 +129,7 @@ pub fn record(
     Ok(found)
 }
 
-/// What a daemon has recorded; `None` if it does not respond.
+/// Returns the positions that a daemon has recorded with [`record`], or `None` if it does not respond.
 pub(crate) async fn fetch(
     client: &PageClient,
     address: &str,
@@ -142,7 +142,7 @@ pub(crate) async fn fetch(
     Some(value.split(',').filter_map(|it| it.parse().ok()).collect())
 }
 
-/// One for each guard, however many daemons have it.
+/// Returns one problem for each unenforced guard, however many daemons have it.
 pub(crate) fn problems(
     members: &Members,
     datanodes: &[Datanode],

@@ -1,4 +1,4 @@
-//! Has the leading Ozone Manager check its service's archive. Only it has the keys for that.
+//! Asks the leading Ozone Manager to check its service's archive. The check needs the archive's encryption keys, which fsck does not have.
 
 use om_proto::archive::{METHOD, Request, Response};
 use ozone_client::{ClientError, OmClient};

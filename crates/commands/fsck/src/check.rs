@@ -178,8 +178,8 @@ impl<C: Cluster> Check<'_, C> {
         holdings: &Holdings,
         blocks: &FxHashMap<i64, Reference>,
     ) {
-        let held = holdings.inventories().flat_map(|inventory| &inventory.blocks);
-        for local_id in held.map(|held| held.local_id).collect::<FxHashSet<i64>>() {
+        let stored = holdings.inventories().flat_map(|inventory| &inventory.blocks);
+        for local_id in stored.map(|stored| stored.local_id).collect::<FxHashSet<i64>>() {
             match blocks.get(&local_id).map(|reference| reference.claim) {
                 None => self.note_unreferenced((id, local_id), holdings),
                 Some(Claim::Deleted) => self.report.summary.pending_deletion_blocks += 1,
@@ -191,12 +191,13 @@ impl<C: Cluster> Check<'_, C> {
     /// Keeps a block without a reference as a finding, if datanodes hold it and none is about to delete it.
     fn note_unreferenced(&mut self, (container_id, local_id): BlockKey, holdings: &Holdings) {
         let detailed = holdings.inventories().filter(|inventory| !inventory.is_plain);
-        let held: Vec<_> = detailed.filter_map(|inventory| inventory.block(local_id)).collect();
-        if held.iter().any(|held| held.is_pending_deletion) {
+        let stored: Vec<_> = detailed.filter_map(|inventory| inventory.block(local_id)).collect();
+        if stored.iter().any(|stored| stored.is_pending_deletion) {
             self.report.summary.pending_deletion_blocks += 1;
-        } else if let Some(length) = held.iter().map(|held| held.length).max() {
+        } else if let Some(length) = stored.iter().map(|stored| stored.length).max() {
             // Any replica's age is a lower bound; the least one also allows for a clock that jumped.
-            let age_seconds = held.iter().filter_map(|held| held.age()).min().map(|a| a.as_secs());
+            let age_seconds =
+                stored.iter().filter_map(|stored| stored.age()).min().map(|a| a.as_secs());
             let block =
                 Unreferenced { container_id, local_id, length, age_seconds, reclaimed: false };
             self.unreferenced.insert((container_id, local_id), block);

@@ -95,33 +95,33 @@ pub(crate) struct Inventory {
     /// The datanode listed its block table only: data files, ages and pending deletions are unknown.
     pub is_plain: bool,
     /// Sorted by local id.
-    pub blocks: Vec<Held>,
+    pub blocks: Vec<StoredBlock>,
 }
 
 /// A block on a datanode.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Held {
+pub(crate) struct StoredBlock {
     pub local_id: i64,
     /// Bytes that are committed and in its data file.
     pub length: u64,
     pub bcsid: u64,
-    /// It was written at least so many seconds ago.
+    /// The minimum age of the block, in seconds.
     pub age_seconds: Option<u32>,
     /// The data file holds less than is committed.
     pub is_file_short: bool,
     pub is_pending_deletion: bool,
 }
 
-impl Held {
-    /// It was written at least so long ago.
+impl StoredBlock {
+    /// The minimum age of the block.
     pub fn age(&self) -> Option<Duration> {
         self.age_seconds.map(|seconds| Duration::from_secs(seconds.into()))
     }
 }
 
 impl Inventory {
-    pub fn block(&self, local_id: i64) -> Option<&Held> {
-        let at = self.blocks.binary_search_by_key(&local_id, |held| held.local_id).ok()?;
+    pub fn block(&self, local_id: i64) -> Option<&StoredBlock> {
+        let at = self.blocks.binary_search_by_key(&local_id, |stored| stored.local_id).ok()?;
         self.blocks.get(at)
     }
 }

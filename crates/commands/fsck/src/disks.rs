@@ -12,10 +12,10 @@ use crate::report::Report;
 
 const DISKS_AT_ONCE: usize = 4;
 
-/// Volume, bucket and name.
+/// The volume, bucket and name of a disk.
 pub(crate) type DiskPath = [String; 3];
 
-/// The disk whose header has this path.
+/// Returns the disk whose header is the key at `path`, or `None` for any other key.
 pub(crate) fn of_header(path: &str) -> Option<DiskPath> {
     match Vec::from_iter(path.strip_suffix(HEADER)?.split('/'))[..] {
         ["", volume, bucket, DIRECTORY, name, ""] if is_name(name) => {

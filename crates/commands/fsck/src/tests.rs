@@ -138,7 +138,8 @@ impl State {
 
     /// Puts a block on all replicas of container 1.
     fn write(&mut self, local_id: i64, age_seconds: Option<u32>) {
-        let held = Held { local_id, length: 100, bcsid: 5, age_seconds, ..Held::default() };
+        let held =
+            StoredBlock { local_id, length: 100, bcsid: 5, age_seconds, ..StoredBlock::default() };
         self.each_inventory(|inventory| inventory.blocks.push(held));
     }
 
@@ -344,7 +345,8 @@ async fn an_erasure_coded_block_group_needs_as_many_different_indexes_as_it_has_
     ] {
         let fake = cluster(|state| {
             let replicas = held.iter().zip(0..).map(|(&(index, length), node)| {
-                let blocks = vec![Held { local_id: 1, length, bcsid: 5, ..Held::default() }];
+                let blocks =
+                    vec![StoredBlock { local_id: 1, length, bcsid: 5, ..StoredBlock::default() }];
                 let inventory = Ok(Inventory { blocks, ..Inventory::default() });
                 Replica { inventory, ..replica(node, index) }
             });

@@ -137,10 +137,10 @@ fn fault(replica: &Replica, local_id: i64, need: Need) -> Option<Fault> {
     };
     Some(match inventory.block(local_id) {
         None => Fault::BlockAbsent,
-        Some(held) if held.is_pending_deletion => Fault::PendingDeletion,
-        Some(held) if held.length < need.length && held.is_file_short => Fault::DataFileShort,
-        Some(held) if held.length < need.length => Fault::BlockShort,
-        Some(held) if held.bcsid < need.bcsid => Fault::BlockStale,
+        Some(stored) if stored.is_pending_deletion => Fault::PendingDeletion,
+        Some(stored) if stored.length < need.length && stored.is_file_short => Fault::DataFileShort,
+        Some(stored) if stored.length < need.length => Fault::BlockShort,
+        Some(stored) if stored.bcsid < need.bcsid => Fault::BlockStale,
         Some(_) if inventory.is_unhealthy => Fault::ReplicaUnhealthy,
         Some(_) if replica.is_decommissioned => Fault::DatanodeDecommissioned,
         Some(_) => return None,

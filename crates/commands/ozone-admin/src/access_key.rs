@@ -17,7 +17,7 @@ use super::{Service, document};
 pub struct AccessKeyArgs {
     #[command(flatten)]
     service: Service,
-    /// Whose keys; by default your own
+    /// The user whose keys to manage (default: yourself)
     #[arg(short, long, global = true)]
     user: Option<String>,
     #[command(subcommand)]
@@ -31,13 +31,13 @@ enum Command {
         /// Print JSON
         #[arg(long)]
         json: bool,
-        /// Add when each key was last used, which JSON always has
+        /// Also show when each key was last used; JSON always includes this
         #[arg(long)]
         last_used: bool,
     },
     /// Create an additional key, and print its secret once
     Add {
-        /// When it stops working: 90d, 2030-01-31 or 2030-01-31T12:00:00Z
+        /// When the key expires: 90d, 2030-01-31 or 2030-01-31T12:00:00Z
         #[arg(long, value_name = "WHEN", value_parser = times::expiry)]
         expires: Option<u64>,
         /// File with a policy; the key can do only what both it and the user's permissions allow
@@ -50,9 +50,9 @@ enum Command {
         #[arg(short)]
         export: bool,
     },
-    /// Stop a key, and the temporary credentials that it has requested, until it is enabled again
+    /// Disable a key, and the temporary credentials that it has requested, until it is enabled again
     Disable { key: String },
-    /// Let a disabled key work again
+    /// Enable a disabled key
     Enable { key: String },
     /// Remove a key; the user and their other keys stay
     Remove { key: String },
@@ -98,8 +98,8 @@ fn list(
             limit,
             Some(key.description.clone()).filter(|it| !it.is_empty()),
             shows_use.then(|| {
-                key.last_used.map_or("no use recorded".to_owned(), |it| {
-                    format!("last used {}", times::format(it))
+                key.last_used.map_or("no use recorded".to_owned(), |used_ms| {
+                    format!("last used {}", times::format(used_ms))
                 })
             }),
         ];

@@ -21,7 +21,7 @@ use without_gateway::GatewayRules;
 pub struct ApplyArgs {
     #[command(flatten)]
     service: Service,
-    /// YAML or JSON file; - reads standard input. What it states is the result, and what it omits stays
+    /// YAML or JSON file; - reads standard input. The cluster is changed to match it, and what the file omits is kept
     file: PathBuf,
     /// Check the file and print the changes, but make none
     #[arg(long)]
@@ -47,7 +47,7 @@ pub struct FromMinioArgs {
     /// The file to create for `apply`; it has the secrets of all users
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// MinIO's root user, whose service accounts are then moved too
+    /// MinIO's root user, to convert its service accounts too
     #[arg(long, value_name = "USER")]
     root: Option<String>,
 }
@@ -78,7 +78,7 @@ pub fn run(session: &Session, args: &ApplyArgs) -> Result<(), Failure> {
         if args.dry_run {
             return plan.reports().try_for_each(print);
         }
-        // A closed output must not leave the changes half done.
+        // Errors of printing are ignored, because a closed output must not leave the changes half done.
         let applied = plan.apply(|report| drop(print(report))).await;
         applied.map_err(|error| {
             Failure::new(format!(
@@ -100,7 +100,7 @@ pub fn from_minio(session: &Session, args: &FromMinioArgs) -> Result<(), Failure
     let conversion =
         minio::convert(&args.exports, args.root.as_deref(), &GatewayRules(&session.conf))
             .map_err(Failure::new)?;
-    // A file that exists may have been edited, or be readable by others.
+    // An existing file is never overwritten: it may have been edited, or be readable by other users.
     let file =
         std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&args.output);
     let written = file.and_then(|mut file| file.write_all(conversion.manifest.as_bytes()));
@@ -139,8 +139,8 @@ mod without_gateway {
                 .is_some_and(|it| it.contains("<BlockPublicPolicy>true<"));
             let policy = new.get("s3.policy").filter(|it| old.get("s3.policy") != Some(it));
             match blocks
-                && policy.is_some_and(|it| {
-                    s3_policy::Policy::read(it, false).is_ok_and(|it| it.is_public())
+                && policy.is_some_and(|text| {
+                    s3_policy::Policy::read(text, false).is_ok_and(|it| it.is_public())
                 }) {
                 true => Err("Block Public Access denies public policies on this bucket".to_owned()),
                 false => Ok(()),

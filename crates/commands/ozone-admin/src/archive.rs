@@ -29,13 +29,13 @@ enum ArchiveCommand {
     #[cfg(feature = "daemons")]
     #[command(hide = true)]
     Test {
-        /// Where to download it, which takes the size of om.db (default: beside om.db)
+        /// Where to download the archive, which takes the size of om.db (default: beside om.db)
         #[arg(long, value_name = "DIR")]
         directory: Option<std::path::PathBuf>,
         #[command(flatten)]
         target: Target,
     },
-    /// Free the blocks of deleted keys while the archive cannot be written; ends when it has caught up
+    /// Free the blocks of deleted keys although the archive cannot be written; the suspension ends when the archive has caught up
     Suspend {
         #[command(flatten)]
         consent: Consent,
@@ -104,7 +104,7 @@ fn status(response: &Response) -> Vec<String> {
         }
     };
     let mut lines = vec![format!("Archive of {}: {state}", response.service)];
-    // What is left of an ended stream that is being freed is of no interest.
+    // An ended stream with a problem is omitted, because it is the remainder of a stream that is being freed.
     lines.extend(
         response.streams.iter().filter(|it| it.is_live || it.problem.is_none()).map(describe),
     );

@@ -1,4 +1,4 @@
-//! `ozone admin group`: users of S3 who share policies. A group that was not created is there while it has members or policies.
+//! `ozone admin group`: S3 users who share policies. A group that was not created explicitly exists as long as it has members or policies.
 
 use std::collections::BTreeSet;
 

@@ -21,7 +21,7 @@ pub struct GuardArgs {
 
 #[derive(Subcommand, Debug)]
 enum GuardCommand {
-    /// Show what the cluster stores
+    /// Show which guards are enabled
     Show {
         /// Print JSON
         #[arg(long)]
@@ -35,9 +35,9 @@ enum GuardCommand {
 
 #[derive(Args, Debug)]
 struct Switch {
-    /// Which one
+    /// The guard to change
     guard: Guard,
-    /// List who would lose or gain what, but change nothing
+    /// List the access that users would lose or gain, but change nothing
     #[arg(long)]
     dry_run: bool,
 }

@@ -105,7 +105,7 @@ fn list(session: &Session, policies: &[NamedPolicy], as_json: bool) -> Result<()
     })
 }
 
-/// The stored text of the version that is in force.
+/// Returns the stored text of a named policy's default version.
 pub async fn document_of(identities: Identities<'_>, name: &str) -> Result<String, Failure> {
     let missing = || Failure::new(format!("Policy {name} does not exist"));
     Ok(identities.policy(name).await?.ok_or_else(missing)?.document().to_owned())

@@ -140,7 +140,7 @@ pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
     }
 }
 
-/// Without a document, it removes the policy.
+/// Sets an inline policy, or removes it if `document` is `None`.
 async fn set(
     client: &OzoneClient,
     holder: Holder,
@@ -189,7 +189,7 @@ async fn has_members(client: &OzoneClient, group: &str) -> Result<bool, Failure>
     Ok(users.iter().flat_map(|user| &user.groups).any(|own| own == group))
 }
 
-/// The inline policies, and the names of the attached ones.
+/// Returns the inline policies of a user, group or role, and the names of its attached policies.
 async fn policies(
     client: &OzoneClient,
     whose: &str,

@@ -34,28 +34,28 @@ enum Command {
     Set(SetArgs),
     /// Remove a provider, and end the sessions of its tokens
     Remove {
-        /// Its issuer or ARN
+        /// The provider's issuer URL or ARN
         issuer: String,
     },
 }
 
 #[derive(Args, Debug)]
 struct SetArgs {
-    /// The URL that its tokens have as `iss`
+    /// The URL that the provider's tokens have in the claim `iss`
     issuer: String,
-    /// A client id that tokens must be for; can be repeated
+    /// A client id that is accepted as the audience of tokens; can be repeated
     #[arg(long = "audience", value_name = "ID", required = true)]
     audiences: Vec<String>,
-    /// File with its public keys as a JWK set, if the gateways cannot fetch them
+    /// File with the provider's public keys as a JWK set, if the gateways cannot fetch them
     #[arg(long, value_name = "FILE")]
     jwks: Option<PathBuf>,
-    /// File with the certificate of its CA, in PEM
+    /// File with the certificate of the provider's CA, in PEM
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Accept an issuer without TLS on another host; whoever can change its responses can forge its tokens
+    /// Accept an issuer without TLS on another host; an attacker who can change its responses can forge its tokens
     #[arg(long)]
     allow_http: bool,
-    /// The role of a request that names none
+    /// The role to assume if a request names none
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
     /// The claim whose values name further policies for the sessions of that role
@@ -133,8 +133,10 @@ pub fn run(session: &Session, args: ProviderArgs) -> Result<(), Failure> {
         Command::List { json } => {
             let all = session.block_on(async { Ok(identities.providers().await?) })?;
             if !json {
-                return all.iter().try_for_each(|it| {
-                    session.print(format!("{}\t{}", it.url, it.client_ids.join(", ")).trim_end())
+                return all.iter().try_for_each(|provider| {
+                    session.print(
+                        format!("{}\t{}", provider.url, provider.client_ids.join(", ")).trim_end(),
+                    )
                 });
             }
             let view = |it: &Provider| json!({"issuer": it.url, "arn": arn(it), "audiences": it.client_ids, "hasJwks": it.keys.is_some(), "hasCa": it.certificates.is_some(), "role": it.role, "policyClaim": it.policy_claim});

@@ -59,7 +59,7 @@ enum RecoveryCommand {
     /// Drop the protection of a backup, so that the blocks which only it needs are deleted
     #[command(hide = true)]
     Unprotect {
-        /// As `ozone admin recovery status` lists it
+        /// The id of the protection, as `ozone admin recovery status` lists it
         #[arg(value_name = "ID", required_unless_present = "all")]
         id: Option<u64>,
         /// Drop all protections, also those for the archive's window, and stop keeping the old blocks of converted keys for the newest backup
@@ -89,7 +89,7 @@ pub(super) fn run(session: &Session, args: &RecoveryArgs) -> Result<(), Failure>
     }
 }
 
-/// `None` if SCM lacks the method.
+/// Sends a recovery request to SCM. Returns `None` if SCM does not implement the method.
 pub(super) async fn send(
     scm: &ScmClient,
     command: Option<Command>,
@@ -105,7 +105,7 @@ pub(super) async fn require(
     send(scm, command).await?.ok_or_else(|| Failure::new(message))
 }
 
-/// Sends one request, with a client of its own, because connections end with their runtime.
+/// Sends one request to SCM. It creates a new client each time, because connections end with the runtime that has opened them.
 fn ask_scm(
     session: &Session,
     target: &Target,
@@ -114,7 +114,7 @@ fn ask_scm(
     session.block_on(require(&target.scm.client(session)?, command))
 }
 
-/// Sends a command that an SCM of an earlier release would ignore.
+/// Sends a command that an SCM of an earlier release would ignore, and fails if the response comes from such an SCM.
 fn ask_current_scm(
     session: &Session,
     target: &Target,
@@ -124,7 +124,7 @@ fn ask_current_scm(
     response.ok_or_else(|| Failure::new("the leading SCM runs an earlier release, which lacks this command. Nothing was changed"))
 }
 
-/// Asks the leading Ozone Manager for the recovery points. It first learns of any change at SCM.
+/// Asks the leading Ozone Manager for the recovery points. Before it responds, the Ozone Manager learns of any change at SCM.
 fn points(
     session: &Session,
     target: &Target,
@@ -141,7 +141,7 @@ fn points(
     })
 }
 
-/// In UTC, to the second.
+/// Formats a time in UTC, to the second.
 pub(super) fn time(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(DateTime::from_timestamp_millis);
     time.map_or_else(|| "never".to_owned(), |time| time.format("%Y-%m-%d %H:%M:%S UTC").to_string())

@@ -50,7 +50,7 @@ enum Command {
         #[command(flatten)]
         options: Options,
     },
-    /// Change a role; its open sessions go on
+    /// Change a role; its open sessions stay valid
     Update {
         role: String,
         /// File with the trust policy; - reads standard input
@@ -79,7 +79,7 @@ fn view(role: &Role) -> Value {
     })
 }
 
-/// An earlier release may have stored a trust policy that is invalid now.
+/// Warns of a trust policy that an earlier release has stored and that this release would reject.
 fn warn_if_invalid(role: &Role) {
     if let Err(mistake) = validate_trust_policy(&role.trust_policy) {
         stderr_line!(

@@ -1,4 +1,4 @@
-//! `ozone admin policy validate`: finds the stored policies that would be rejected today, such as a Deny that cannot apply.
+//! `ozone admin policy validate`: finds the stored policies that this release would reject, such as a Deny that cannot apply.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use s3_policy::{Denied, PolicyKind};
 /// Checks policies against the names that exist, and prints what it finds.
 struct Review<'a> {
     session: &'a Session,
-    /// `None` if some users have no access key under the name that policies use.
+    /// The names of all users, or `None` if a policy can name users who have no access key of that name, as with Kerberos or ACLs.
     users: Option<BTreeSet<&'a str>>,
     roles: BTreeSet<&'a str>,
     providers: Vec<String>,

@@ -1,4 +1,4 @@
-//! `ozone admin user`: who has a key for S3.
+//! `ozone admin user`: manages the users who have S3 access keys.
 
 use std::collections::BTreeMap;
 
@@ -53,14 +53,14 @@ pub enum UserCommand {
         #[arg(short)]
         export: bool,
     },
-    /// Stop all access keys, sessions and presigned URLs of a user, until the user is enabled again
+    /// Disable all access keys, sessions and presigned URLs of a user, until the user is enabled again
     Disable {
         #[command(flatten)]
         service: Service,
         /// Name of the user
         user: String,
     },
-    /// Let the credentials of a disabled user work again
+    /// Enable a disabled user and their credentials
     Enable {
         #[command(flatten)]
         service: Service,
@@ -122,7 +122,7 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             om_proto::identity::check_user_name(&user).map_err(Failure::usage)?;
             warn_if_unverified(session, &address)?;
             let secret = session.block_on(async { Ok(client.get_s3_secret(&user).await?) })?;
-            // The user exists, whether or not the caller may ask that.
+            // The user has been created, so the command succeeds even if the caller is denied this query.
             let is_administrator = session.block_on(async {
                 Ok(client.for_access_id(&user).guards().await.is_ok_and(|it| it.is_administrator))
             })?;
@@ -153,7 +153,7 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
                 return Ok(());
             }
             let volume = session.conf.string("ozone.s3g.volume.name", "s3v")?;
-            // The user is removed, whether or not the caller may list the buckets.
+            // The user has been removed, so the command succeeds even if the caller may not list the buckets.
             let (owned, buckets) = session.block_on(async {
                 let owned = Identities(&client).buckets_of(&volume, &user).await;
                 let naming = Identities(&client).buckets_naming(&volume, &user).await;

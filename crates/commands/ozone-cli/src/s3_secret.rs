@@ -7,7 +7,7 @@ use ozone_client::{OmAddress, OzoneClient};
 
 use crate::{Failure, Session};
 
-/// Java's command needs no cluster to find that security is disabled, so this one does not wait long for it.
+/// How long to wait for the cluster's guards. It is short, because Java's command finds that security is disabled without any cluster.
 const GUARDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether the settings or the guards of the cluster make gateways verify the keys of S3 users.
@@ -35,7 +35,7 @@ pub fn checks_keys(session: &Session, om: Option<&OmAddress>) -> Result<bool, Fa
 pub fn show(session: &Session, secret: &S3Secret, export: bool) -> Result<(), Failure> {
     let S3Secret { access_id, secret } = secret;
     if export {
-        // A shell will read these lines.
+        // A shell will evaluate these lines, so single quotes must be escaped.
         let [access_id, secret] = [access_id, secret].map(|text| text.replace('\'', r"'\''"));
         session.print(&format!("export AWS_ACCESS_KEY_ID='{access_id}'"))?;
         return session.print(&format!("export AWS_SECRET_ACCESS_KEY='{secret}'"));

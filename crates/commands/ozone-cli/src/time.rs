@@ -8,7 +8,7 @@ use ozone_config::Unit;
 /// Parses a duration.
 ///
 /// # Errors
-/// It is malformed or has no unit.
+/// The duration is malformed or has no unit.
 pub fn duration(text: &str) -> Result<Duration, &'static str> {
     let has_unit = text.trim_end().ends_with(char::is_alphabetic) || text.trim() == "0";
     let duration = ozone_config::parse_duration(text, Unit::Seconds).filter(|_| has_unit);

@@ -1,4 +1,4 @@
-//! An entry of the OM's Raft log, with what Ozonide's own operations carry in the fields of Ozone's request.
+//! Formats an entry of the OM's Raft log, and decodes what Ozonide's own operations carry in the fields of Ozone's request.
 
 use om_proto::disks::DiskRequest;
 use om_proto::inode::CallOrigin;
@@ -7,7 +7,7 @@ use prost_reflect::DynamicMessage;
 use crate::{descriptors, text_format};
 
 const PACKAGE: &str = "ozonide";
-/// The messages of which the field `agreed` is a concatenation, with their labels.
+/// The label and type of each message that the field `agreed` concatenates.
 const PARTS: [(&str, &str); 4] = [
     ("operation", "extended.Envelope"),
     ("leader", "om_log.Extension"),

@@ -21,7 +21,7 @@ pub enum RangerCommand {
         #[command(flatten)]
         question: Question,
     },
-    /// Decide each line of standard input, such as {"user": "ann", "access": "read", "path": "/v/b/k"}
+    /// Evaluate each line of standard input, such as {"user": "ann", "access": "read", "path": "/v/b/k"}
     ///
     /// A line may also have groups, owner, address and time, as the options of `check`. Each answer is a line of JSON.
     Batch(Files),
@@ -41,7 +41,7 @@ pub struct Files {
     tags: Option<PathBuf>,
 }
 
-/// One access.
+/// One access to evaluate.
 #[derive(Args, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Question {
@@ -55,13 +55,13 @@ pub struct Question {
     #[arg(long, value_delimiter = ',')]
     #[serde(default)]
     groups: Vec<String>,
-    /// Whom {OWNER} stands for
+    /// The owner of the resource, whom {OWNER} in a policy stands for
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
     /// The client's IP address
     #[arg(long)]
     address: Option<IpAddr>,
-    /// Milliseconds since 1970 (default: now)
+    /// The time of the access, in milliseconds since 1970 (default: now)
     #[arg(long, value_name = "MS")]
     time: Option<i64>,
 }
@@ -82,7 +82,7 @@ fn read_document<T>(
 }
 
 impl Files {
-    /// These policies, with the roles and tags that a plugin has cached beside them.
+    /// Names a file of policies. The roles and tags are then read from the files that the plugin has cached beside it.
     pub fn beside(policies: PathBuf) -> Self {
         Self { policies, roles: None, tags: None }
     }

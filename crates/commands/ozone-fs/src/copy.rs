@@ -323,7 +323,7 @@ impl Command for Transfer {
                 // `-l` (lazy persist) writes a single replica.
                 self.single = given.has("l");
                 if given.has("p") {
-                    self.preserve = Preserve::USUAL;
+                    self.preserve = Preserve::WITHOUT_LETTERS;
                 }
                 self.remote_target(shell, arguments)
             }
@@ -334,7 +334,7 @@ impl Command for Transfer {
                 self.overwrite = given.has("f");
                 self.write_crc = given.has("crc");
                 if given.has("p") {
-                    self.preserve = Preserve::USUAL;
+                    self.preserve = Preserve::WITHOUT_LETTERS;
                 }
                 self.local_target(shell, arguments)
             }

@@ -63,12 +63,12 @@ impl<'a> Enforced<'a> {
 
 impl Preserve {
     /// What `-p` without letters preserves, as in Hadoop.
-    pub const USUAL: Self =
+    pub const WITHOUT_LETTERS: Self =
         Self { times: true, ownership: true, mode: true, acl: false, xattrs: false };
 
     /// Parses the letters that follow `-p`.
     pub fn parse(letters: &str) -> Result<Self, CommandError> {
-        let mut it = if letters.is_empty() { Self::USUAL } else { Self::default() };
+        let mut it = if letters.is_empty() { Self::WITHOUT_LETTERS } else { Self::default() };
         for letter in letters.chars() {
             match letter.to_ascii_uppercase() {
                 'T' => it.times = true,
@@ -92,7 +92,7 @@ impl Preserve {
         self.mode.then_some(PRIVATE_DIRECTORY)
     }
 
-    /// Closes an existing directory to those whom its source keeps out, before it gets the source's entries.
+    /// Removes from an existing target directory the group and other permissions that its source lacks, before the source's entries are copied into it.
     pub fn narrow(self, source: &Item, target: &Item) -> Outcome {
         let Some((status, old)) = source.status.as_ref().zip(target.status.as_ref()) else {
             return Ok(());
@@ -126,7 +126,7 @@ impl Preserve {
             return Ok(());
         }
         let enforced = Enforced::of(target)?;
-        // They need write access, which the mode may take away.
+        // Extended attributes are set first, because they need write access, which the mode may take away.
         let xattrs = if self.xattrs { copy_xattrs(source, enforced.as_ref()) } else { Ok(()) };
         if enforced.is_some() || self.mode && target.system.is_local() {
             let stored = permission_of(source, status, target)?;
@@ -135,7 +135,8 @@ impl Preserve {
         xattrs
     }
 
-    /// The group comes before the mode, whose bits are meant for it. The copy gets a mode even if its owner cannot be set.
+    /// Sets the owner, ACL and mode. The group is set before the mode, whose group bits are meant for it.
+    /// The copy gets a mode even if its owner cannot be set.
     fn set_permission(
         self,
         source: Permission<'_>,
@@ -155,7 +156,7 @@ impl Preserve {
         owned.unwrap_or(Ok(()))
     }
 
-    /// No step grants more than the last.
+    /// Returns the changes that give a copy the mode and ACL of its source, in an order in which no step grants more than the final result.
     fn changes(self, source: Permission<'_>, has_group: bool) -> Vec<Action> {
         let source = match self.acl && has_group {
             true => source,
@@ -189,8 +190,7 @@ fn set_owner(source: Permission<'_>) -> Action {
     Action::SetOwner(Owner { user, group })
 }
 
-/// The text of the [`Permission`] that guards a source. A download from a bucket without enforced modes gets the mode that `-ls` shows,
-/// as with Hadoop's shell.
+/// Returns the [`Permission`] of a source, as text. A download from a bucket without enforced modes gets the mode that `-ls` shows, as with Hadoop's shell.
 fn permission_of(
     source: &Item,
     status: &FileStatus,
@@ -227,13 +227,13 @@ fn mode_alone(source: Permission<'_>, has_group: bool) -> u32 {
     source.mode & !0o077 | group << 3 | other
 }
 
-/// A key without an enforced mode is shown as 777 or 666, but its Ozone ACL may keep it private.
+/// Returns a private permission for a key without an enforced mode. Such a key is shown as 777 or 666, but its Ozone ACL may keep it private.
 fn without_mode(status: &FileStatus) -> Permission<'_> {
     let mode = if status.is_directory { PRIVATE_DIRECTORY } else { PRIVATE_FILE };
     Permission { mode, owner: &status.owner, group: "", acl: "" }
 }
 
-/// The entries of an ACL, with those that the mode stands for.
+/// Returns the entries of an ACL, including the three that the mode represents.
 fn all_entries(permission: Permission<'_>) -> Vec<String> {
     let has_mask = permission.entries().any(|it| !it.is_default);
     let middle = if has_mask { Class::Mask } else { Class::Group };

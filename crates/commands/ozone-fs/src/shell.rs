@@ -253,9 +253,9 @@ impl Shell {
     pub fn system(&mut self, path: &FsPath) -> Result<SharedSystem, CommandError> {
         let mut wanted = path.clone();
         if path.scheme.is_none() || path.authority.is_none() {
-            let usual = self.default_path()?;
-            if path.scheme.is_none() || path.scheme == usual.scheme {
-                wanted = usual;
+            let default = self.default_path()?;
+            if path.scheme.is_none() || path.scheme == default.scheme {
+                wanted = default;
             }
         }
         wanted.path = "/".to_owned();

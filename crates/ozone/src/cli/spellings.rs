@@ -110,7 +110,7 @@ mod tests {
     /// Whether the parser takes these words as one option. It may still reject the value, or miss other arguments.
     fn is_accepted(command: &clap::Command, words: &[OsString], has_value: bool) -> bool {
         let name = words[0].to_str().unwrap().split('=').next().unwrap();
-        let option = command.get_arguments().find(|it| names(it).any(|it| it == name));
+        let option = command.get_arguments().find(|argument| names(argument).any(|it| it == name));
         let line = [&[OsString::from("ozone")], words].concat();
         option.is_some_and(|it| !has_value || it.get_action().takes_values())
             && command.clone().try_get_matches_from(line).err().is_none_or(|error| {

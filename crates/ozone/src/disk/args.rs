@@ -22,7 +22,7 @@ pub enum DiskCommand {
     Create {
         #[arg(value_name = DISK)]
         disk: String,
-        /// Its size, such as 10GB; units are binary
+        /// The size of the disk, such as 10GB; units are binary
         #[arg(long, value_parser = size)]
         size: u64,
     },
@@ -41,7 +41,7 @@ pub enum DiskCommand {
     Attach {
         #[arg(value_name = DISK)]
         disk: String,
-        /// Take the disk away from its current client, for good
+        /// Take the disk away from its current client, permanently
         #[arg(long)]
         force: bool,
     },
@@ -54,10 +54,10 @@ pub enum DiskCommand {
     Resize {
         #[arg(value_name = DISK)]
         disk: String,
-        /// Its new size, such as 20GB
+        /// The new size, such as 20GB
         #[arg(long, value_parser = size)]
         size: u64,
-        /// Allow a smaller size, which discards the data behind it
+        /// Allow a smaller size, which discards the data beyond it
         #[arg(long)]
         shrink: bool,
         /// Shrink the disk even if it is attached or in use, which fences its client
@@ -79,7 +79,7 @@ pub enum DiskCommand {
     Snapshot {
         #[arg(value_name = DISK_OR_SNAPSHOT)]
         disk: String,
-        /// The snapshot's name, unless the path has it [default: the time]
+        /// The snapshot's name, unless the path includes it [default: the time]
         name: Option<String>,
     },
     /// Create a disk that shares the data of a disk or snapshot
@@ -98,9 +98,9 @@ pub enum DiskCommand {
     Rollback {
         #[arg(value_name = DISK_OR_SNAPSHOT)]
         disk: String,
-        /// The snapshot's name, unless the path has it
+        /// The snapshot's name, unless the path includes it
         name: Option<String>,
-        /// Even if the disk is attached, in use or corrupt, which fences its client
+        /// Roll back even if the disk is attached, in use or corrupt, which fences its client
         #[arg(long)]
         force: bool,
     },
@@ -109,22 +109,22 @@ pub enum DiskCommand {
     Rename {
         #[arg(value_name = DISK)]
         disk: String,
-        /// Its new name or path, in the same bucket
+        /// The new name or path, in the same bucket
         target: String,
-        /// Even if the disk is attached or in use, which fences its client
+        /// Rename the disk even if it is attached or in use, which fences its client
         #[arg(long)]
         force: bool,
     },
     /// List the extents that have changed between two snapshots
     Diff(DiffArgs),
-    /// Write those extents to a file, in the format of `rbd export-diff`
+    /// Write the changes between two snapshots to a file, in the format of `rbd export-diff`
     ExportDiff {
         #[command(flatten)]
         diff: DiffArgs,
         /// A new file, or - for standard output
         file: PathBuf,
     },
-    /// Apply such a file to a disk, and take the snapshot that it leads to
+    /// Apply a file of `export-diff` to a disk, and take the snapshot that it leads to
     ImportDiff {
         /// The file, or - for standard input
         file: PathBuf,
@@ -141,10 +141,10 @@ pub enum DiskCommand {
         /// Keep the newest state instead, with zeroes in place of the missing data
         #[arg(long)]
         zero_missing: bool,
-        /// Count data as missing whose datanodes do not respond
+        /// Treat data as missing if its datanodes do not respond
         #[arg(long)]
         include_unavailable: bool,
-        /// Even if the disk is attached, in use or looks intact, which fences its client
+        /// Repair the disk even if it is attached, in use or appears intact, which fences its client
         #[arg(long)]
         force: bool,
     },

@@ -16,7 +16,7 @@ fn is_standard_stream(file: &Path) -> bool {
     file.as_os_str() == "-"
 }
 
-/// The disks of the bucket, the disk's name, and the two snapshots. The earlier one may be given by its path too.
+/// Returns the disks of the bucket, the disk's name, and the earlier and later snapshot. `--from` may be a snapshot's name or its path.
 async fn resolve<'a>(
     session: &Session,
     args: &'a DiffArgs,

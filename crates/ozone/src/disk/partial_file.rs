@@ -6,10 +6,10 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-/// The part of a name that fits into the temporary one.
+/// How much of a file's name is used in its temporary name, so that the latter stays within the file system's limit.
 const NAME_BYTES_MAX: usize = 240;
 
-/// It is written as `.NAME.partial`, so that the next attempt finds and replaces what a killed process has left.
+/// A file that is written as `.NAME.partial`. The name is fixed, so that the next attempt finds and replaces what a killed process has left.
 pub struct PartialFile {
     pub file: File,
     temporary: PathBuf,
@@ -44,12 +44,12 @@ impl PartialFile {
         Ok(Self { file, temporary, path })
     }
 
-    /// Gives it its name, durably.
+    /// Syncs the file and renames it to its final name.
     pub fn finish(self) -> io::Result<()> {
         self.file.sync_all()?;
         check_absent(&self.path)?;
         fs::rename(&self.temporary, &self.path)?;
-        // A directory that can only be written cannot be synced.
+        // A directory without read permission cannot be opened, and so cannot be synced.
         let directory = self.path.parent().and_then(|parent| File::open(parent).ok());
         directory.map_or(Ok(()), |directory| directory.sync_all())
     }
@@ -57,7 +57,7 @@ impl PartialFile {
 
 impl Drop for PartialFile {
     fn drop(&mut self) {
-        // A finished file no longer has this name.
+        // After `finish` the temporary name does not exist, so this removes only an incomplete file.
         let _ = fs::remove_file(&self.temporary);
     }
 }

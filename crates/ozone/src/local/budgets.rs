@@ -10,7 +10,7 @@ pub fn divide(sites: &mut Sites) -> Result<(), ConfigError> {
     let all = process_budget_bytes();
     for (conf, setting, bytes) in [
         (Some(&mut sites.gateway), BudgetSetting::S3, all / 2),
-        // The gateways for `hdfs://` and WebHDFS both read this one.
+        // The gateways for `hdfs://` and WebHDFS both read this setting, and each takes that much.
         (sites.hdfs.as_mut(), BudgetSetting::HDFS, all / 8),
         (sites.nbd.as_mut(), BudgetSetting::NBD, all / 8),
         (sites.console.as_mut(), BudgetSetting::CONSOLE, all / 8),

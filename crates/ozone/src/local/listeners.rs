@@ -37,8 +37,8 @@ pub fn of_oms(plan: &mut Plan) -> anyhow::Result<Pairs> {
             ("ozone.om.address".to_owned(), plan.address("om.rpc")?),
             ("ozone.om.ratis.port".to_owned(), plan.port("om.ratis")?.to_string()),
             ("ozone.om.grpc.port".to_owned(), plan.port("om.grpc")?.to_string()),
-            ("ozone.om.http-address".to_owned(), plan.usual_address("om.http", 9874)?),
-            ("ozone.om.https-address".to_owned(), plan.usual_address("om.https", 9875)?),
+            ("ozone.om.http-address".to_owned(), plan.preferred_address("om.http", 9874)?),
+            ("ozone.om.https-address".to_owned(), plan.preferred_address("om.https", 9875)?),
         ]));
     }
     let mut pairs = members("om", plan.oms.now);
@@ -47,8 +47,8 @@ pub fn of_oms(plan: &mut Plan) -> anyhow::Result<Pairs> {
         let mut put = |key: &str, value| pairs.insert(suffixed(key, SERVICE, &node), value);
         put("ozone.om.address", plan.address(&port_of("om", n, "rpc"))?);
         put("ozone.om.ratis.port", plan.port(&port_of("om", n, "ratis"))?.to_string());
-        put("ozone.om.http-address", plan.usual_address(&port_of("om", n, "http"), 9874)?);
-        put("ozone.om.https-address", plan.usual_address(&port_of("om", n, "https"), 9875)?);
+        put("ozone.om.http-address", plan.preferred_address(&port_of("om", n, "http"), 9874)?);
+        put("ozone.om.https-address", plan.preferred_address(&port_of("om", n, "https"), 9875)?);
     }
     Ok(pairs)
 }
@@ -67,8 +67,8 @@ pub fn of_scms(plan: &mut Plan) -> anyhow::Result<Pairs> {
             ("ozone.scm.security.service.address".to_owned(), plan.address("scm.security")?),
             ("ozone.scm.ratis.port".to_owned(), plan.port("scm.ratis")?.to_string()),
             ("ozone.scm.grpc.port".to_owned(), plan.port("scm.grpc")?.to_string()),
-            ("ozone.scm.http-address".to_owned(), plan.usual_address("scm.http", 9876)?),
-            ("ozone.scm.https-address".to_owned(), plan.usual_address("scm.https", 9877)?),
+            ("ozone.scm.http-address".to_owned(), plan.preferred_address("scm.http", 9876)?),
+            ("ozone.scm.https-address".to_owned(), plan.preferred_address("scm.https", 9877)?),
         ]));
     }
     let mut pairs = members("scm", plan.scms.now);
@@ -79,8 +79,8 @@ pub fn of_scms(plan: &mut Plan) -> anyhow::Result<Pairs> {
         for (key, name) in SCM_PORTS {
             put(key, plan.port(&port_of("scm", n, name))?.to_string());
         }
-        put("ozone.scm.http-address", plan.usual_address(&port_of("scm", n, "http"), 9876)?);
-        put("ozone.scm.https-address", plan.usual_address(&port_of("scm", n, "https"), 9877)?);
+        put("ozone.scm.http-address", plan.preferred_address(&port_of("scm", n, "http"), 9876)?);
+        put("ozone.scm.https-address", plan.preferred_address(&port_of("scm", n, "https"), 9877)?);
     }
     Ok(pairs)
 }

@@ -142,18 +142,18 @@ impl Plan {
         self.port_or(name, None)
     }
 
-    fn port_or(&mut self, name: &str, usual: Option<u16>) -> anyhow::Result<u16> {
+    fn port_or(&mut self, name: &str, preferred: Option<u16>) -> anyhow::Result<u16> {
         if let Some((port, option)) = self.asked.get(name) {
             self.held.insert(*port, self.hold_asked(*port, option)?);
             self.ports.insert(name.to_owned(), *port);
             return Ok(*port);
         }
         let kept = self.ports.remove(name);
-        let usual = usual.filter(|_| !self.random);
+        let preferred = preferred.filter(|_| !self.random);
         let (first, count) = (self.first, PORTS.end - PORTS.start);
         let any = (0..count).map(|n| PORTS.start + (first + n) % count);
         let (port, socket) = kept
-            .or(usual)
+            .or(preferred)
             .into_iter()
             .chain(any)
             .find_map(|port| Some((port, self.hold_if_free(port).filter(|_| self.claim(port))?)))
@@ -200,8 +200,8 @@ impl Plan {
     ///
     /// # Errors
     /// See [`Self::port`].
-    pub fn usual_address(&mut self, name: &str, usual: u16) -> anyhow::Result<String> {
-        let port = self.port_or(name, Some(usual))?;
+    pub fn preferred_address(&mut self, name: &str, preferred: u16) -> anyhow::Result<String> {
+        let port = self.port_or(name, Some(preferred))?;
         Ok(format!("{}:{port}", self.host))
     }
 

@@ -134,9 +134,9 @@ pub fn prepare(
         }
         own.push(("hdds.datanode.client.address", plan.address(&format!("dn{n}.client"))?));
         // The first has the usual port; the others share its host.
-        let http = plan.usual_address(&format!("dn{n}.http"), 9882)?;
+        let http = plan.preferred_address(&format!("dn{n}.http"), 9882)?;
         own.push(("hdds.datanode.http-address", http));
-        let https = plan.usual_address(&format!("dn{n}.https"), 9883)?;
+        let https = plan.preferred_address(&format!("dn{n}.https"), 9883)?;
         own.push(("hdds.datanode.https-address", https));
         datanodes.push(daemon(own));
     }
@@ -162,9 +162,9 @@ fn of_console(
     }
     let mut own = vec![
         ("ozonide.recon.local.datanodes", datanodes.join(",")),
-        ("ozone.recon.http-address", plan.usual_address("recon.http", 9888)?),
+        ("ozone.recon.http-address", plan.preferred_address("recon.http", 9888)?),
         ("ozone.recon.http-bind-host", plan.host.to_string()),
-        ("ozone.recon.https-address", plan.usual_address("recon.https", 9889)?),
+        ("ozone.recon.https-address", plan.preferred_address("recon.https", 9889)?),
         ("ozone.recon.https-bind-host", plan.host.to_string()),
     ];
     // The user who runs the cluster is one of its administrators.
@@ -174,25 +174,25 @@ fn of_console(
 
 fn of_hdfs(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
     Ok(vec![
-        ("ozonide.hdfs.address", plan.usual_address("hdfs", 8020)?),
+        ("ozonide.hdfs.address", plan.preferred_address("hdfs", 8020)?),
         ("ozonide.hdfs.data-address", format!("{}:0", plan.host)),
         ("ozonide.hdfs.http.enabled", "false".to_owned()),
-        ("ozonide.httpfs.http-address", plan.usual_address("httpfs.http", 14000)?),
-        ("ozonide.httpfs.https-address", plan.usual_address("httpfs.https", 14001)?),
+        ("ozonide.httpfs.http-address", plan.preferred_address("httpfs.http", 14000)?),
+        ("ozonide.httpfs.https-address", plan.preferred_address("httpfs.https", 14001)?),
         ("httpfs.http.hostname", plan.host.to_string()),
     ])
 }
 
 fn of_nbd(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
     Ok(vec![
-        ("ozonide.nbd.address", plan.usual_address("nbd", 10809)?),
+        ("ozonide.nbd.address", plan.preferred_address("nbd", 10809)?),
         (
             "ozonide.nbd.journal.dir",
             plan.directory().path().join("nbd-journals").display().to_string(),
         ),
-        ("ozonide.nbd.http-address", plan.usual_address("nbd.http", 19809)?),
+        ("ozonide.nbd.http-address", plan.preferred_address("nbd.http", 19809)?),
         ("ozonide.nbd.http-bind-host", plan.host.to_string()),
-        ("ozonide.nbd.https-address", plan.usual_address("nbd.https", 19810)?),
+        ("ozonide.nbd.https-address", plan.preferred_address("nbd.https", 19810)?),
         ("ozonide.nbd.https-bind-host", plan.host.to_string()),
     ])
 }
@@ -225,14 +225,14 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
         ("fs.o3fs.impl", class("OzoneFileSystem")),
         ("fs.AbstractFileSystem.ofs.impl", class("RootedOzFs")),
         ("fs.AbstractFileSystem.o3fs.impl", class("OzFs")),
-        ("ozone.s3g.http-address", plan.usual_address("s3.http", 9878)?),
+        ("ozone.s3g.http-address", plan.preferred_address("s3.http", 9878)?),
         ("ozone.s3g.http-bind-host", plan.host.to_string()),
-        ("ozone.s3g.webadmin.http-address", plan.usual_address("s3.pages", 19878)?),
+        ("ozone.s3g.webadmin.http-address", plan.preferred_address("s3.pages", 19878)?),
         ("ozone.s3g.webadmin.http-bind-host", plan.host.to_string()),
         // They open where `ozone.http.policy` says so.
-        ("ozone.s3g.https-address", plan.usual_address("s3.https", 9879)?),
+        ("ozone.s3g.https-address", plan.preferred_address("s3.https", 9879)?),
         ("ozone.s3g.https-bind-host", plan.host.to_string()),
-        ("ozone.s3g.webadmin.https-address", plan.usual_address("s3.pages.https", 19879)?),
+        ("ozone.s3g.webadmin.https-address", plan.preferred_address("s3.pages.https", 19879)?),
         ("ozone.s3g.webadmin.https-bind-host", plan.host.to_string()),
         ("ozone.om.https-bind-host", plan.host.to_string()),
         ("ozone.scm.https-bind-host", plan.host.to_string()),

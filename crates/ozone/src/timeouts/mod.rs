@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ozone_config::{Configuration, Unit, parse_duration};
 
-/// A setting or a constant.
+/// A timeout, which is either a setting or a constant in the code.
 #[derive(Clone, Copy)]
 struct Timeout {
     /// The key of a setting, or `FILE#NAME` of a constant.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Outcome, retry};
 
-/// The faults of a corrupt replica. The others are also those of a follower that lags.
+/// The faults that show a corrupt replica. A follower that merely lags can have any of the other faults.
 const CORRUPT: [&str; 2] = ["REPLICA_UNHEALTHY", "DATA_FILE_SHORT"];
 
 /// Fails if `ozone admin fsck` finds missing data, a corrupt replica or an inconsistent namespace.

@@ -33,7 +33,7 @@ pub const CORRUPTION_ERRORS: [&str; 4] = [
 ];
 const ANY_PORTS: &str = "--scm-port 0 --om-port 0";
 
-/// The default is one OM, one SCM and three datanodes, without security.
+/// Configures a test cluster. The default is one OM, one SCM and three datanodes, without security.
 #[derive(Clone, Default)]
 pub struct Builder {
     options: Vec<String>,
@@ -95,7 +95,7 @@ impl Builder {
         args.data_dir = Some(cluster.data.clone());
         let pairs = self.settings.iter().map(|it| it.split_once('=').expect("KEY=VALUE"));
         let pairs: Vec<_> = pairs.map(|(key, value)| (key.into(), value.into())).collect();
-        // A failed start has its own error.
+        // If the start fails, the final fsck would only hide its error.
         cluster.skips_fsck = true;
         let local = LocalCluster::start(&args, &pairs).await?;
         local.ready(std::time::Duration::from_secs(args.startup_timeout)).await?;
@@ -223,14 +223,14 @@ impl Cluster {
         self.restart_as(self.builder.clone());
     }
 
-    /// The same with other options and settings.
+    /// Restarts the cluster with other options and settings, and waits until it is ready.
     #[track_caller]
     pub fn restart_as(&mut self, builder: Builder) {
         self.respawn(builder);
         self.banner = self.daemon().banner();
     }
 
-    /// The same without the wait.
+    /// Restarts the cluster with these options and settings, without waiting.
     pub fn respawn(&mut self, builder: Builder) {
         self.processes.iter_mut().for_each(Daemon::kill);
         let mut command = command(self.home(), &format!("local run {ANY_PORTS} --data-dir"));
@@ -246,7 +246,7 @@ impl Cluster {
         self.expected_errors.extend(texts);
     }
 
-    /// For a test that destroys data, or ends with the cluster down.
+    /// Omits the final fsck, for a test that destroys data or ends with the cluster down.
     pub fn skip_fsck(&mut self, reason: &str) {
         println!("no fsck after the test: {reason}");
         self.skips_fsck = true;

@@ -33,7 +33,7 @@ impl Outcome {
     pub fn with_input(command: &mut Command, input: impl AsRef<[u8]>) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // It may end without reading.
+        // The write may fail, because the command may exit without reading its input.
         let _ = child.stdin.take().unwrap().write_all(input.as_ref());
         Self::new(child.wait_with_output().unwrap(), command)
     }
@@ -78,7 +78,7 @@ impl Outcome {
         serde_json::from_str(&self.ok()).unwrap()
     }
 
-    /// One JSON document after another.
+    /// Parses the standard output as a sequence of JSON documents.
     pub fn documents(&self) -> Vec<Value> {
         serde_json::Deserializer::from_str(&self.out).into_iter().map(Result::unwrap).collect()
     }

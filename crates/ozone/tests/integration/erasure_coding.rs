@@ -20,9 +20,9 @@ use crate::harness::{paths, wait_until};
 
 const CELL: usize = 1 << 20;
 const STRIPE: usize = 3 * CELL;
-/// Of the file in Java Ozone's recorded layout: a stripe, a cell and 100,000 bytes.
+/// The size of the file whose layout was recorded from Java Ozone: a stripe, a cell and 100,000 bytes.
 const GOLDEN: usize = 4_294_304;
-/// With blocks of 8 MB, a group holds 24 MB.
+/// Key sizes around the borders of cells and stripes. The last needs two block groups, since with blocks of 8 MB a group holds 24 MB.
 const SIZES: [usize; 10] =
     [0, 5, CELL - 1, CELL, CELL + 1, STRIPE - 1, STRIPE, STRIPE + 1, GOLDEN, 25 * CELL + 7];
 
@@ -37,14 +37,14 @@ fn content(size: usize) -> Bytes {
 
 /// A cluster with the bucket `/vol/coded` of rs-3-2-1024k.
 async fn start(datanodes: u8, settings: &[&str]) -> Cluster {
-    let usual = [
+    let common = [
         &format!("hdds.scm.safemode.min.datanode={datanodes}"),
         "ozone.scm.block.size=8MB",
         "ozone.client.read.max.retries=1",
         QUICK_CLOSE,
     ];
     let cluster =
-        Cluster::builder().datanodes(datanodes).settings(&usual).settings(settings).start();
+        Cluster::builder().datanodes(datanodes).settings(&common).settings(settings).start();
     cluster.client().create_volume("vol", NewVolume::default()).await.unwrap();
     let new = NewBucket { replication: ec("rs-3-2-1024k"), ..NewBucket::default() };
     cluster.client().create_bucket("vol", "coded", new).await.unwrap();
@@ -60,7 +60,7 @@ async fn create(
     cluster.client().create_key("vol", "coded", name, new).await.unwrap()
 }
 
-/// A key that is named after its size.
+/// Writes a key that is named after its size.
 async fn put_sized(cluster: &Cluster, size: usize) {
     let mut writer = create(cluster, &size.to_string(), None).await;
     let data = content(size);
@@ -88,7 +88,7 @@ async fn read_range(
     Ok(whole.into())
 }
 
-/// The whole key, and ranges within a cell and across the borders of cells, stripes and groups.
+/// Reads and checks the whole key, and ranges within a cell and across the borders of cells, stripes and groups.
 async fn check_reads(cluster: &Cluster, size: usize) {
     let (key, data) = (key_of(cluster, size).await, content(size));
     for (offset, length) in
@@ -100,7 +100,7 @@ async fn check_reads(cluster: &Cluster, size: usize) {
     }
 }
 
-/// The files of a key's first block group, each with its datanode and its replica index, in the order of that.
+/// Returns the block files of a key's first block group, each with its replica index and its datanode, ordered by replica index.
 fn group_files(cluster: &Cluster, key: &Key) -> Vec<(u32, u8, PathBuf)> {
     let name = format!("{}.block", key.locations[0].block.local);
     let of = |datanode: u8| {
@@ -254,7 +254,7 @@ async fn lost_and_corrupt_replicas_are_reconstructed_byte_for_byte() {
         report.contains("UNREACHABLE") && !report.lines().any(is_finding)
     };
     wait_until("all keys are fully replicated", is_clean);
-    // The new replicas are needed now.
+    // With two of the original datanodes stopped, reads depend on the reconstructed replicas.
     left()[2..4].iter().for_each(|(_, datanode, _)| cluster.stop_member(&format!("dn{datanode}")));
     for size in SIZES.into_iter().chain([size]) {
         check_reads(&cluster, size).await;
@@ -270,7 +270,7 @@ async fn small_keys_are_replicated_and_impossible_ec_writes_are_rejected_with_th
         writer.write(content(size)).await?;
         writer.close().await
     };
-    // The later ones take the path with one request.
+    // Several keys are written, because the later ones take the path for small keys, with a single request.
     for size in 10_000..10_006 {
         put(&size.to_string(), size, None).await.unwrap();
         assert_eq!(

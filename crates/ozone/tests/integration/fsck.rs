@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::harness::cluster::{Builder, Cluster, QUICK_DELETION};
 use crate::harness::{Outcome, retry};
 
-/// Larger than a block that is packed.
+/// A size above the limit for blocks that are stored in packs.
 const LARGE_BYTES: usize = 100_000;
 
 /// A cluster with `/vol/buck`.
@@ -31,7 +31,7 @@ fn put(cluster: &Cluster, key: &str, bytes: usize) {
     cluster.ok(&format!("sh key put /vol/buck/{key} data"));
 }
 
-/// Exit code and report.
+/// Runs `ozone admin fsck --json`, and returns its exit code and report.
 fn fsck(cluster: &Cluster, words: &str) -> (i32, Value) {
     let Outcome { code, out, err, .. } = cluster.run(&format!("admin fsck --json {words}"));
     (code, serde_json::from_str(&out).unwrap_or(Value::String(err)))
@@ -95,7 +95,7 @@ fn blocks_that_the_namespace_has_lost_are_reclaimed_once_they_are_old() {
     let report = await_report(&cluster, "--reclaim", |report| report["status"] == "DEGRADED");
     assert_eq!(report["summary"]["unreferencedBytes"], LARGE_BYTES + 100, "{report:#}");
     assert_eq!(report["summary"]["reclaimedBlocks"], 0);
-    // Chunks that no PutBlock followed.
+    // This file stands for chunks that no PutBlock has committed.
     let chunks = cluster.files("block")[0].with_file_name("42.block");
     fs::write(&chunks, "never committed").unwrap();
 
@@ -104,7 +104,7 @@ fn blocks_that_the_namespace_has_lost_are_reclaimed_once_they_are_old() {
     assert_eq!(report["summary"]["reclaimedBlocks"], 3, "{report:#}");
     assert!(is_healthy(&fsck(&cluster, "").1));
     for block in report["unreferencedBlocks"].as_array().unwrap() {
-        // It may be closed already.
+        // The result is ignored, because the container may be closed already.
         cluster.run(&format!("admin container close {}", block["containerId"]));
     }
     let is_done = |report: &Value| {

@@ -23,7 +23,7 @@ fn an_ephemeral_cluster_stores_an_object_and_deletes_its_directory_on_sigterm() 
 
 #[test]
 fn sigterm_stops_an_ephemeral_cluster_in_every_phase_of_its_start() {
-    // While it starts, while the object is stored, and behind that.
+    // The cluster is stopped while it starts, while the object is being stored, and after that.
     for line in [None, Some("Ozone is running"), Some("Press Ctrl-C"), Some("Stored ")] {
         let mut cluster = Cluster::builder().datanodes(1).options("--try --ephemeral").spawn();
         cluster.skip_fsck("the cluster deletes itself");
@@ -58,7 +58,7 @@ fn a_decommission_without_hosts_or_with_an_unknown_host_fails() {
     assert_eq!(out, "Started decommissioning datanode(s):\n127.0.0.1\n");
 }
 
-/// Waits for a file that a start makes.
+/// Waits until the starting cluster has created a file.
 fn appears(cluster: &mut Cluster, name: &str) {
     let (path, started) = (cluster.data.join(name), Instant::now());
     while !path.exists() {
@@ -129,7 +129,7 @@ fn keys_are_written_and_read_across_failovers_of_the_om_and_scm() {
     Outcome::of(cluster.command("local start scm1 --data-dir").arg(&cluster.data)).ok();
     assert_eq!(cluster.daemon().stop(), Some(0));
 
-    // Next time all members come up together, however they were called for.
+    // The next start brings up all members together, although its options do not ask for them.
     cluster.restart_as(Cluster::builder().datanodes(1));
     assert_eq!(cluster.ok("sh key cat /away/bucket/last"), "text");
     assert_eq!(cluster.ok("admin scm roles").lines().count(), 3);
@@ -175,7 +175,7 @@ fn the_commands_in_the_banner_work_on_a_first_start_and_a_restart() {
 
 #[test]
 fn a_first_start_that_was_killed_is_completed_by_the_next() {
-    // What appears one after the other while a cluster is made.
+    // These files appear one after the other while a new cluster is created. The start is interrupted at each.
     let stages = ["ports", "conf/core-site.xml", "scm/scm.db", "om/om.db", "dn1/data", "dn1/ratis"];
     for stage in stages {
         let mut cluster = Cluster::builder().datanodes(1).spawn();

@@ -37,7 +37,7 @@ fn has_open_keys(cluster: &Cluster, bucket: &str) -> bool {
     !cluster.ok(&format!("admin om list-open-files -p {bucket}")).starts_with("0 total")
 }
 
-/// As a Java writer that dies: the Ozone Manager knows of 3 bytes, the datanodes have 10.
+/// Acts as a Java writer that dies after an hsync: the Ozone Manager knows of 3 bytes, and the datanodes have 10.
 async fn hsync_and_die(client: &OzoneClient, create: Type, bucket: &str, key: &str) -> u64 {
     let args = KeyArgs {
         volume_name: "s3v".to_owned(),
@@ -186,7 +186,7 @@ async fn writes_that_fail_leave_neither_open_keys_nor_blocks() {
     let _ = hung_up.read_to_end(&mut Vec::new());
     wait_until("the abort of failed uploads", || !has_open_keys(&cluster, "/s3v/flat"));
 
-    // A condition that fails at the commit.
+    // This write's condition fails only at the commit.
     let client = cluster.client();
     let (new, tags) = (NewKey::default(), Default::default());
     let opened = client.create_key_if("s3v", "flat", "once", new, tags, Condition::Absent);
@@ -203,7 +203,7 @@ async fn writes_that_fail_leave_neither_open_keys_nor_blocks() {
         assert!(!Outcome::with_input(&mut cluster.command(words), &data).is_ok());
         assert!(!has_open_keys(&cluster, "/s3v/tree"), "{words}");
     }
-    // Datanodes delete only in closed containers. Five writes have used five at most.
+    // Datanodes delete only in closed containers. The five writes have used at most five containers.
     (1..=5).for_each(|container| drop(cluster.run(&format!("admin container close {container}"))));
     wait_until("the deletion of all blocks", || cluster.files("block").is_empty());
 }

@@ -41,7 +41,7 @@ fn files(cluster: &Cluster, bucket: &str, prefix: &str) -> Vec<(String, u64)> {
     keys.filter(|(name, _)| !name.ends_with('/')).collect()
 }
 
-/// The same with the directories.
+/// The names and sizes of the files and directories that begin with `prefix`.
 fn keys(cluster: &Cluster, bucket: &str, prefix: &str) -> Vec<(String, u64)> {
     let keys: Vec<Value> =
         serde_json::from_str(&ok(cluster, &format!("sh key list --all {bucket}"))).unwrap();
@@ -174,7 +174,7 @@ fn repairs_reject_a_running_om_and_a_skipped_raft_entry_is_not_applied() {
         fails(&cluster, &format!("{words} --force"), "is currently running");
     }
 
-    // The database as it was before an entry that it cannot apply.
+    // A copy of the database is saved here, as the state from before the log entry that the repair will skip.
     cluster.daemon().kill();
     let output = ok(&cluster, &format!("{update} 1 --dry-run"));
     assert!(output.lines().all(|line| line.starts_with("[dry run] ")), "{output}");

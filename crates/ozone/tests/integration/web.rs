@@ -13,14 +13,14 @@ use crate::harness::wait_until;
 
 const ANY_KEY: &str = "Authorization: AWS alice:any";
 const FOREIGN_HOST: &str = "Host: other.test";
-/// The headers that a page cannot remove.
+/// The headers that a browser always sends, and that a page cannot remove.
 const BROWSER: &str = "Connection: keep-alive\r\nAccept-Encoding: gzip, deflate";
 
 fn start(settings: &[&str]) -> Cluster {
     Cluster::builder().datanodes(1).settings(settings).start()
 }
 
-/// WebHDFS, with the file of [`file`].
+/// Creates the file that [`file`] names, and returns the WebHDFS port.
 fn webhdfs(cluster: &Cluster) -> Port {
     cluster.ok("fs -mkdir -p /vol/bucket");
     let port = Port::of(cluster, "HDFS");

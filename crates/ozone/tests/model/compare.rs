@@ -133,13 +133,13 @@ impl Session<'_> {
             .iter()
             .flat_map(|(name, all)| all.iter().enumerate().map(move |(age, it)| (*name, age, it)));
         let versions: Vec<_> = versions.collect();
-        let actual = found.iter().map(|it| {
-            let object = (it.name == "Version")
-                .then(|| (it.field("Size").parse().unwrap_or(usize::MAX), it.field("ID")));
+        let actual = found.iter().map(|entry| {
+            let object = (entry.name == "Version")
+                .then(|| (entry.field("Size").parse().unwrap_or(usize::MAX), entry.field("ID")));
             (
-                it.field("Key"),
-                it.field("IsLatest") == "true",
-                it.field("VersionId") == "null",
+                entry.field("Key"),
+                entry.field("IsLatest") == "true",
+                entry.field("VersionId") == "null",
                 object,
             )
         });
@@ -175,9 +175,14 @@ impl Session<'_> {
         let (mut request, mut actual) = (Some(first.clone()), Vec::new());
         while let Some(next) = request.take() {
             let (response, start) = (next.expect().await?, actual.len());
-            actual.extend(response.elements(&["Contents", "CommonPrefixes"])?.iter().map(|it| {
-                ([it.field("Key"), it.field("Prefix")].concat(), it.field("Size").parse().ok())
-            }));
+            actual.extend(response.elements(&["Contents", "CommonPrefixes"])?.iter().map(
+                |entry| {
+                    (
+                        [entry.field("Key"), entry.field("Prefix")].concat(),
+                        entry.field("Size").parse().ok(),
+                    )
+                },
+            ));
             actual[start..].sort();
             ensure!(
                 actual.len() - start <= page && actual.len() < 1000,
@@ -234,7 +239,7 @@ impl Session<'_> {
         let below =
             model.below(directory).map(|name| &name[directory.len()..]).filter(|it| !it.is_empty());
         let expected: BTreeSet<_> = below
-            .map(|it| it.split_once('/').map_or((it, false), |(name, _)| (name, true)))
+            .map(|path| path.split_once('/').map_or((path, false), |(name, _)| (name, true)))
             .collect();
         agree(
             &format!("entries of the directory {directory:?}"),

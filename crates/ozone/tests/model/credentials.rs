@@ -17,11 +17,11 @@ use crate::s3::Credentials;
 use crate::session::{Session, Testbed};
 use crate::step::{KEYS, Key, Run, USERS, User};
 
-/// The manual's 10 s, and time for a lookup that was in flight.
+/// How long a revocation may take: the manual's 10 s, plus time for a lookup that was in flight.
 const REVOCATION_DELAY: Duration = Duration::from_secs(13);
 const EVERYTHING: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
 
-/// In the order of [`KEYS`].
+/// A user's credentials, in the order of [`KEYS`].
 pub type Keyring = [Credentials; KEYS.len()];
 
 async fn create_key(client: &OzoneClient, key: AccessKey) -> anyhow::Result<Credentials> {
@@ -112,7 +112,8 @@ impl Session<'_> {
         Ok([key, temporary])
     }
 
-    /// Creates the role, one that may do everything and is only used to assume it, and a provider, whose token it returns.
+    /// Creates the role under test, a second role that may do everything and is only used to assume the first, and a provider.
+    /// Returns a token of that provider.
     pub async fn create_roles(&self, policies: Vec<Entry>) -> anyhow::Result<String> {
         let (identities, issuer) =
             (Identities(self.cluster.client()), format!("{}.invalid", self.role));
@@ -149,7 +150,7 @@ impl Session<'_> {
         format!("first-{}", self.role)
     }
 
-    /// None of these sessions may have a permission of whoever assumed it.
+    /// Assumes the role in several ways. None of the sessions may keep a permission of the caller that assumed it.
     pub async fn assume_role(&self) -> anyhow::Result<Keyring> {
         let (cluster, role) = (self.cluster, &self.role);
         let (alice, arn) = (self.credentials(User::Alice, Key::OfShortName), role_arn(role));
@@ -182,7 +183,7 @@ impl Session<'_> {
             (Action::UpdateKey(change), vec![(user, Key::Additional), (user, Key::Temporary)])
         };
         ended.extend((user == User::Carol).then_some((User::Role, Key::Additional)));
-        // A limiting policy does not allow the request that tries them.
+        // The keys with a limiting policy are skipped, because that policy denies the request with which credentials are tried.
         ended.retain(|(_, key)| *key != Key::Narrowed);
         let ended: Vec<_> =
             ended.iter().map(|(user, key)| self.credentials(*user, *key).clone()).collect();

@@ -13,7 +13,7 @@ use crate::step::{DIRECTORIES, FILES, Operation, Properties, Run};
 
 const SECTOR: usize = 512;
 
-/// Gives a step the names of the disk. Returns false for one that depends on the model's state.
+/// Replaces the names in a step by those of the disk's keys. Returns false for a step that depends on the model's state.
 fn aim(operation: &mut Operation, names: &[&'static str]) -> bool {
     use Operation::*;
     let rename = |name: &mut &'static str| {

@@ -161,8 +161,8 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
     for seed in first..first + setting("MODEL_RUNS").unwrap_or(5) {
         let (mut run, datanode) = (generate::run(seed), format!("dn{}", 1 + seed % 5));
         // These write erasure-coded keys or a single replica, which need every datanode.
-        run.steps.retain(|it| {
-            !matches!(it.operation, Operation::Convert { .. } | Operation::Rewrite(_))
+        run.steps.retain(|step| {
+            !matches!(step.operation, Operation::Convert { .. } | Operation::Rewrite(_))
         });
         let (mut session, mut model) =
             (Session::open(&cluster, &run).await.unwrap(), Model::new(&run));

@@ -221,10 +221,10 @@ impl Model {
             }
             let Some(versions) = self.objects.get_mut(name) else { continue };
             let older = versions.split_off(1).into_iter();
-            versions.extend(older.filter(|it| {
+            versions.extend(older.filter(|version| {
                 !noncurrent
-                    || !matches(it)
-                    || it.object.as_ref().is_some_and(|it| it.is_locked(false))
+                    || !matches(version)
+                    || version.object.as_ref().is_some_and(|it| it.is_locked(false))
             }));
             if current && !needs_tag && versions.len() == 1 && versions[0].object.is_none() {
                 self.objects.remove(name);

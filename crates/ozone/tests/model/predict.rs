@@ -106,30 +106,33 @@ impl Request {
             O::RenameDirectory(from, to) => self.rename_directory(from, to),
             O::Rewrite(name) => self.rewrite(name),
             O::SetTimes(name) => self.change(name, Action::PutObjectAcl, |it| !it.is_locked(false)),
-            O::SetTagged(name, is_tagged) => self.change(name, Action::PutObjectTagging, |it| {
-                (it.properties.is_tagged, it.properties.has_other_tag) = (is_tagged, !is_tagged);
-                true
-            }),
-            O::SetPublic(name, is_public) => self.change(name, Action::PutObjectAcl, |it| {
-                it.properties.is_public = is_public;
+            O::SetTagged(name, is_tagged) => {
+                self.change(name, Action::PutObjectTagging, |object| {
+                    (object.properties.is_tagged, object.properties.has_other_tag) =
+                        (is_tagged, !is_tagged);
+                    true
+                })
+            }
+            O::SetPublic(name, is_public) => self.change(name, Action::PutObjectAcl, |object| {
+                object.properties.is_public = is_public;
                 true
             }),
             O::SetLegalHold(name, is_on) => {
                 let has_lock = self.next.has_object_lock;
-                self.change(name, Action::PutObjectLegalHold, |it| {
-                    it.properties.has_legal_hold = is_on;
+                self.change(name, Action::PutObjectLegalHold, |object| {
+                    object.properties.has_legal_hold = is_on;
                     has_lock
                 })
             }
             O::SetRetention(name, mode) => {
                 let has_lock = self.next.has_object_lock;
-                self.change(name, Action::PutObjectRetention, |it| {
-                    let before: Option<Retention> = it.properties.retention.replace(mode);
+                self.change(name, Action::PutObjectRetention, |object| {
+                    let before: Option<Retention> = object.properties.retention.replace(mode);
                     has_lock && before.is_none_or(|before| before == mode)
                 })
             }
-            O::AddKeyAcl(name, user, rights) => self.change(name, Action::PutObjectAcl, |it| {
-                it.rights[user as usize].push_str(rights);
+            O::AddKeyAcl(name, user, rights) => self.change(name, Action::PutObjectAcl, |object| {
+                object.rights[user as usize].push_str(rights);
                 true
             }),
             _ => Some(self.configure(operation)),

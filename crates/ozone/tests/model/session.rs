@@ -255,27 +255,27 @@ impl<'a> Session<'a> {
     }
 
     pub fn policy(&self, statements: &[Statement], is_of_user: bool) -> String {
-        let statement = |it: &Statement| {
-            let buckets = match (is_of_user && it.allows, it.names_link) {
+        let statement = |original: &Statement| {
+            let buckets = match (is_of_user && original.allows, original.names_link) {
                 (true, _) => vec![&self.bucket, &self.link],
                 (false, true) => vec![&self.link],
                 (false, false) => vec![&self.bucket],
             };
-            let lists = it.actions.contains(&Action::ListBucket);
+            let lists = original.actions.contains(&Action::ListBucket);
             let resources = buckets.into_iter().flat_map(|name| {
                 let bucket = format!("arn:aws:s3:::{name}");
-                [Some(format!("{bucket}/{}*", it.prefix)), lists.then_some(bucket)]
+                [Some(format!("{bucket}/{}*", original.prefix)), lists.then_some(bucket)]
             });
             let mut json = json!({
-                "Effect": if it.allows { "Allow" } else { "Deny" },
-                "Action": it.actions.iter().map(|action| format!("s3:{action:?}")).collect::<Vec<_>>(),
+                "Effect": if original.allows { "Allow" } else { "Deny" },
+                "Action": original.actions.iter().map(|action| format!("s3:{action:?}")).collect::<Vec<_>>(),
                 "Resource": resources.flatten().collect::<Vec<_>>(),
             });
             if !is_of_user {
-                let named = |user| json!({"AWS": self.principal(user, it.as_principal)});
-                json["Principal"] = it.user.map_or(json!("*"), named);
+                let named = |user| json!({"AWS": self.principal(user, original.as_principal)});
+                json["Principal"] = original.user.map_or(json!("*"), named);
             }
-            if it.needs_tag {
+            if original.needs_tag {
                 json["Condition"] = json!({"StringEquals": {"s3:ExistingObjectTag/marked": "yes"}});
             }
             json

@@ -10,7 +10,7 @@ use crate::session::Testbed;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The OM archives its last changes when it stops, so no acknowledged write may be missing afterwards.
+/// Deletes the OM and SCM, and rebuilds them. The OM archives its last changes when it stops, so no acknowledged write may be missing afterwards.
 pub async fn lose_and_rebuild(cluster: &Testbed) -> anyhow::Result<()> {
     let (local, mut ignore) = (cluster.local(), |_: &str| ());
     let conf = |name| local.conf_of(name).context(name);

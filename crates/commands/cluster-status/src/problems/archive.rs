@@ -5,7 +5,7 @@ use ozone_http::diagnosis::{ArchiveState, NoArchive};
 use super::{Problem, Severity, problem};
 use crate::{Datanode, Member, Role, recovery};
 
-/// The lag from which a member's archive is a problem, and from which that of the leader is critical if it fails.
+/// From the first lag, a member's archive causes a warning. From the second, a failing archive of the leader is critical.
 const LAG_WARNING_SECONDS: u64 = 30;
 const LAG_CRITICAL_SECONDS: u64 = 120;
 
@@ -17,7 +17,7 @@ pub(super) fn of(members: &[Member], datanodes: Option<&[Datanode]>) -> Vec<Prob
     let of_member = |member: &Member| {
         let (subject, leads) = (format!("archive of {}", member.id), member.role == Role::Leader);
         match &member.findings.diagnosis.archive {
-            // No OM can check its archive without SCM, which is a problem of its own.
+            // No OM can check its archive without SCM, and the absence of SCM is reported separately.
             Some(state) if datanodes.is_none() && state.lag_seconds < LAG_WARNING_SECONDS && !state.suspended => None,
             Some(state) => of_state(&subject, state, leads),
             None => leads.then(|| {
@@ -35,7 +35,7 @@ pub(super) fn of(members: &[Member], datanodes: Option<&[Datanode]>) -> Vec<Prob
 }
 
 fn absent(absence: &NoArchive, datanodes: Option<&[Datanode]>) -> Option<Problem> {
-    // The OMs find new datanodes at their next check. One that is down is a problem of its own.
+    // The OMs find new datanodes at their next check. A datanode that is down is reported separately.
     let in_service = datanodes.map(|all| all.iter().filter(|it| !it.is_out_of_service()).count());
     if absence.needed_datanodes.is_some_and(|needed| in_service.is_none_or(|count| count >= needed))
     {

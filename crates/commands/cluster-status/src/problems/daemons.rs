@@ -9,23 +9,23 @@ use super::{Problem, Severity, datanode_subject, member_subject, problem};
 use crate::findings::Findings;
 use crate::{Datanode, Members, Role};
 
-/// Well above the error of the measurement, which is the time of a response.
+/// The largest clock skew that is not reported. It is well above the error of the measurement, which is the time of one response.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 10;
-/// A burst of writes can slow a sound disk for a shorter time.
+/// How long a disk must be slow to be reported. A burst of writes can slow a healthy disk for a shorter time.
 const SLOW_DISK_SECONDS_MIN: u64 = 15;
 
 struct Daemon<'a> {
     subject: String,
-    /// What the findings of other daemons call it.
+    /// The names by which the findings of other daemons refer to this one.
     peer_names: &'a [String],
     findings: &'a Findings,
-    /// A full disk is already among its problems.
+    /// Whether a full disk of this daemon is already reported as a problem.
     is_known_full: bool,
-    /// It leads the OMs or the SCMs.
+    /// Whether the daemon is the leader of the OMs or of the SCMs.
     is_leader: bool,
 }
 
-/// Those that are running and in service.
+/// The daemons that are running and in service.
 #[derive(Default)]
 pub(crate) struct Daemons<'a>(Vec<Daemon<'a>>);
 
@@ -67,7 +67,7 @@ impl<'a> Daemons<'a> {
         silent.map(|it| it.subject.clone()).collect()
     }
 
-    /// The longest time for which any daemon has failed to reach the one with these names.
+    /// Returns the longest time for which any daemon has failed to reach the daemon with these names.
     pub fn seconds_unreachable(&self, names: &[String]) -> Option<u64> {
         self.0.iter().filter_map(|daemon| daemon.seconds_without(names)).max()
     }
@@ -97,7 +97,7 @@ impl<'a> Daemons<'a> {
                     .lasting(seconds.max()),
             )
         };
-        // A stalled datanode rejects the requests of its peers.
+        // A stalled datanode rejects the requests of its peers, which is no network problem.
         self.0.iter().filter(|it| it.seconds_stalled().is_none()).filter_map(of_daemon).collect()
     }
 
@@ -138,7 +138,7 @@ impl Daemon<'_> {
         names.iter().filter_map(|name| self.findings.seconds(Kind::Unreachable, name)).max()
     }
 
-    /// Leaves out a directory below another one with the same finding.
+    /// Returns the findings of one kind about directories, without those whose directory is below another one with the same finding.
     fn directories(&self, kind: Kind) -> Vec<&Finding> {
         let is_nested = |inner: &Finding| {
             let parent = Path::new(&inner.object).parent();
@@ -151,36 +151,36 @@ impl Daemon<'_> {
 }
 
 fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
-    // A leader hands over within seconds if it can. Until it has, writes wait for its disk.
+    // A leader transfers its leadership within seconds if it can. Until it has, writes wait for its disk.
     let severity = if daemon.is_leader { Severity::Critical } else { Severity::Warning };
-    let errors = daemon.directories(Kind::DiskError).into_iter().map(|it| {
+    let errors = daemon.directories(Kind::DiskError).into_iter().map(|finding| {
         let found = problem(
             severity,
             &daemon.subject,
-            &format!("failed to write to {}: {}", it.object, it.error),
+            &format!("failed to write to {}: {}", finding.object, finding.error),
             "if the error lasts, the daemon stops using the disk, or exits",
             "check the mount and `dmesg`; repair or replace the disk, and restart the daemon",
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     });
     let full = daemon.directories(Kind::DiskFull).into_iter().filter(|_| !daemon.is_known_full);
     let full =
         full.map(|it| super::disk_full(&daemon.subject, &it.object).lasting(Some(it.for_seconds)));
-    let inodes = daemon.directories(Kind::NoInodes).into_iter().map(|it| {
+    let inodes = daemon.directories(Kind::NoInodes).into_iter().map(|finding| {
         let found = daemon.warning(
-            &format!("the file system of {} is nearly out of inodes", it.object),
+            &format!("the file system of {} is nearly out of inodes", finding.object),
             "a datanode stores no new blocks there; another daemon stops serving when a write fails",
             "delete keys or other files there, or add a disk; `df -i` shows the inodes",
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     });
-    let deletions = daemon.findings.of(Kind::DeletionFailing).map(|it| {
+    let deletions = daemon.findings.of(Kind::DeletionFailing).map(|finding| {
         let found = daemon.warning(
-            &format!("failed to delete blocks on {}: {}", it.object, it.error),
+            &format!("failed to delete blocks on {}: {}", finding.object, finding.error),
             "it is retried; until it succeeds, deleted keys keep their space",
             "remove the cause; on a full disk, delete other files or enlarge the file system",
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     });
     let stall = daemon.seconds_stalled().map(|seconds| {
         let found = daemon.warning(
@@ -191,82 +191,85 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
         found.lasting(Some(seconds))
     });
     let slow = daemon.directories(Kind::DiskSlow).into_iter();
-    let slow = slow.filter(|it| it.for_seconds >= SLOW_DISK_SECONDS_MIN).map(|it| {
+    let slow = slow.filter(|it| it.for_seconds >= SLOW_DISK_SECONDS_MIN).map(|finding| {
         let found = daemon.warning(
-            &format!("slow disk: syncs in {} take {} or more", it.object, it.error),
+            &format!("slow disk: syncs in {} take {} or more", finding.object, finding.error),
             "it stays in use, and writes may wait for it",
             "check `iostat -x` and `dmesg`; take load off the disk, or stop the daemon and replace it",
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     });
     errors.chain(stall).chain(slow).chain(full).chain(inodes).chain(deletions).collect()
 }
 
 fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {
-    let certificates = daemon.findings.of(Kind::CertificateInvalid).map(|it| {
+    let certificates = daemon.findings.of(Kind::CertificateInvalid).map(|finding| {
         let action =
             "its TLS connections fail; a datanode or Ozone Manager requests a new certificate";
         let advice = "check the clocks of this machine and of SCM, then the daemon's log";
-        problem(Severity::Critical, &daemon.subject, &it.error, action, advice)
-            .lasting(Some(it.for_seconds))
+        problem(Severity::Critical, &daemon.subject, &finding.error, action, advice)
+            .lasting(Some(finding.for_seconds))
     });
-    let scms = daemon.findings.of(Kind::OtherCluster).map(|it| {
+    let scms = daemon.findings.of(Kind::OtherCluster).map(|finding| {
         let action = "it skips that SCM; without one of its own cluster, reads and writes fail";
         let advice = "correct the address in its configuration or in DNS";
-        problem(Severity::Critical, &daemon.subject, &it.error, action, advice)
-            .lasting(Some(it.for_seconds))
+        problem(Severity::Critical, &daemon.subject, &finding.error, action, advice)
+            .lasting(Some(finding.for_seconds))
     });
     certificates.chain(scms).collect()
 }
 
 fn of_ranger(daemon: &Daemon<'_>) -> Vec<Problem> {
     let admin = "check Ranger Admin, and `ranger.plugin.ozone.policy.rest.url` and `service.name` in ranger-ozone-security.xml";
-    let describe = |it: &Finding| {
-        let (severity, what, action, advice) = match it.kind {
+    let describe = |finding: &Finding| {
+        let (severity, what, action, advice) = match finding.kind {
             Kind::RangerMissing => (
                 if daemon.is_leader { Severity::Critical } else { Severity::Warning },
-                format!("no Ranger policies: {}", it.error),
+                format!("no Ranger policies: {}", finding.error),
                 "as the leader, it denies all requests but those of Ranger's superusers",
                 admin,
             ),
             Kind::RangerIncomplete => (
                 if daemon.is_leader { Severity::Critical } else { Severity::Warning },
-                format!("no Ranger {}: {}", it.object, it.error),
+                format!("no Ranger {}: {}", finding.object, finding.error),
                 "as the leader, it applies each deny that depends on them to everybody",
                 "add the OM's user to `policy.download.auth.users` and `tag.download.auth.users` of the service in Ranger Admin",
             ),
             Kind::RangerOutdated => (
                 Severity::Warning,
-                it.error.clone(),
+                finding.error.clone(),
                 "what it downloaded last stays in force",
                 admin,
             ),
             Kind::RangerUncached => (
                 Severity::Warning,
-                it.error.clone(),
+                finding.error.clone(),
                 "after a restart it has no current policies until Ranger Admin responds",
                 "make `ranger.plugin.ozone.policy.cache.dir` writable",
             ),
             Kind::RangerUnsupported => (
                 Severity::Warning,
-                format!("in Ranger, {}, which is not supported", it.object),
+                format!("in Ranger, {}, which is not supported", finding.object),
                 "it grants nothing, and a deny that depends on it applies",
                 "change it in Ranger Admin; `ozone check-migration` lists all such cases",
             ),
-            _ if it.error.is_empty() => (
+            _ if finding.error.is_empty() => (
                 Severity::Warning,
-                format!("no Ranger audit records are sent to {}", it.object),
+                format!("no Ranger audit records are sent to {}", finding.object),
                 "only Solr, a file and the log get them",
                 "change the destinations in ranger-ozone-audit.xml",
             ),
             _ => (
                 Severity::Warning,
-                format!("failed to write Ranger audit records to {}: {}", it.object, it.error),
+                format!(
+                    "failed to write Ranger audit records to {}: {}",
+                    finding.object, finding.error
+                ),
                 "requests are served; records for Solr are spooled while there is space",
                 "repair that destination",
             ),
         };
-        problem(severity, &daemon.subject, &what, action, advice).lasting(Some(it.for_seconds))
+        problem(severity, &daemon.subject, &what, action, advice).lasting(Some(finding.for_seconds))
     };
     let kinds = [
         Kind::RangerMissing,
@@ -280,43 +283,43 @@ fn of_ranger(daemon: &Daemon<'_>) -> Vec<Problem> {
 }
 
 fn of_time(daemon: &Daemon<'_>) -> Vec<Problem> {
-    let problem = |it: &Finding| {
+    let problem = |finding: &Finding| {
         let found = daemon.warning(
-            &format!("expiry is suspended: {}", it.error),
+            &format!("expiry is suspended: {}", finding.error),
             "requests are served; lifecycle rules and snapshot schedules wait, and nothing is unlocked or freed early",
             "correct the clock; if it is right, run `ozone admin clock accept`",
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     };
     daemon.findings.of(Kind::TimeInDoubt).map(problem).collect()
 }
 
 fn of_conversions(daemon: &Daemon<'_>) -> Vec<Problem> {
-    let problem = |it: &Finding| {
+    let problem = |finding: &Finding| {
         let found = daemon.warning(
-            &format!("the conversion of {} is waiting: {}", it.object, it.error),
+            &format!("the conversion of {} is waiting: {}", finding.object, finding.error),
             "it is retried, and the keys keep their replication meanwhile",
             &format!(
                 "add or start datanodes; `ozone sh bucket convert {} --cancel` stops a job",
-                it.object
+                finding.object
             ),
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     };
     daemon.findings.of(Kind::ConversionWaiting).map(problem).collect()
 }
 
 fn of_schedules(daemon: &Daemon<'_>) -> Vec<Problem> {
-    let problem = |it: &Finding| {
+    let problem = |finding: &Finding| {
         let found = daemon.warning(
-            &format!("the snapshot schedule of {} is overdue: {}", it.object, it.error),
+            &format!("the snapshot schedule of {} is overdue: {}", finding.object, finding.error),
             "it is retried, and the existing snapshots stay meanwhile",
             &format!(
                 "remove the cause, or change the schedule with `ozone sh snapshot schedule {}`",
-                it.object
+                finding.object
             ),
         );
-        found.lasting(Some(it.for_seconds))
+        found.lasting(Some(finding.for_seconds))
     };
     daemon.findings.of(Kind::ScheduleOverdue).map(problem).collect()
 }

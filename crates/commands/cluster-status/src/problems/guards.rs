@@ -9,7 +9,7 @@ use prost::Message;
 use super::{Problem, Severity, problem};
 use crate::{Member, Role};
 
-/// Gateways of an earlier feature level go by their setting alone.
+/// The first feature level at which gateways follow the cluster's guards. Earlier gateways use only their own setting.
 const LEVEL_OF_GUARDS: u32 = 6;
 
 pub(crate) fn of_guards(ozone_managers: &[Member]) -> Vec<Problem> {

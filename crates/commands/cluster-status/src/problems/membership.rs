@@ -59,7 +59,7 @@ fn of_unregistered(storage: &Storage, scm: &Findings) -> Vec<Problem> {
     storage.unregistered_datanodes.iter().filter_map(of_datanode).collect()
 }
 
-/// SCM keeps the pipelines of a datanode that sends heartbeats, even if no write reaches it.
+/// Warns of pipelines with an unreachable member. SCM keeps the pipelines of a datanode that sends heartbeats, even if no write reaches it.
 fn of_third_replicas(storage: &Storage) -> Option<Problem> {
     let running = || storage.datanodes.iter().filter(|node| node.is_running());
     let findings = running().flat_map(|node| node.findings.of(Kind::Unreachable));

@@ -68,25 +68,25 @@ pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {
         }
         found
     });
-    let unknown = scm.of(Kind::UnknownContainers).map(|it| {
+    let unknown = scm.of(Kind::UnknownContainers).map(|finding| {
         problem(
             Severity::Critical,
             "containers",
-            &format!("datanodes have {} that SCM does not know; keys in them are unreadable", it.error),
+            &format!("datanodes have {} that SCM does not know; keys in them are unreadable", finding.error),
             "the Ozone Manager scans its keys, and SCM adopts the containers that they refer to",
             "wait for the scan. Under a Java Ozone Manager: stop SCM, and `ozone repair restore --scm --state 1`",
         )
-        .lasting(Some(it.for_seconds))
+        .lasting(Some(finding.for_seconds))
     });
-    let unreferenced = scm.of(Kind::UnreferencedContainers).map(|it| {
+    let unreferenced = scm.of(Kind::UnreferencedContainers).map(|finding| {
         problem(
             Severity::Warning,
             "containers",
-            &format!("datanodes have {} that neither SCM nor any key refers to", it.error),
+            &format!("datanodes have {} that neither SCM nor any key refers to", finding.error),
             "their replicas are kept",
             "to free their space: `ozone admin recovery release`, then `ozone admin fsck --reclaim`",
         )
-        .lasting(Some(it.for_seconds))
+        .lasting(Some(finding.for_seconds))
     });
     holds.chain(unknown).chain(unreferenced).collect()
 }

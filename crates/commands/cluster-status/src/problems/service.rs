@@ -41,7 +41,7 @@ pub(super) fn of_availability(storage: &Storage) -> Vec<Problem> {
     problems
 }
 
-/// Whether stalled disks leave no quorum in the pipelines that get new blocks.
+/// Returns a problem if stalled disks leave no quorum in any of the pipelines that get new blocks.
 fn of_stalls(storage: &Storage) -> Option<Problem> {
     let (members, open) =
         [2, 3, 1].iter().find_map(|it| storage.open_pipelines.get_key_value(it))?;
@@ -63,7 +63,7 @@ fn of_stalls(storage: &Storage) -> Option<Problem> {
     })
 }
 
-/// For an SCM that does not probe.
+/// Returns a problem if no datanode sends heartbeats. This is the fallback for an SCM that does not probe the datanodes.
 fn of_heartbeats(storage: &Storage) -> Option<Problem> {
     let is_down =
         !storage.datanodes.is_empty() && !storage.datanodes.iter().any(|it| it.is_running());
@@ -83,12 +83,12 @@ fn heard_by(om: &Member) -> impl Iterator<Item = HdfsHost> {
     om.gateways.iter().filter(|it| it.is_running()).filter_map(HdfsHost::of)
 }
 
-/// A leader with an embedded gateway can send clients only to the data ports that it hears.
+/// Finds HDFS gateways whose heartbeats miss the leader. A leader with an embedded gateway can send clients only to gateways whose heartbeats it receives.
 pub(crate) fn of_unheard_gateways(
     ozone_managers: &[Member],
     datanodes: &[Datanode],
 ) -> Vec<Problem> {
-    // One of Java Ozone reports neither its readiness nor gateways.
+    // A leader that runs Java Ozone reports neither its readiness nor gateways.
     let leader = ozone_managers.iter().find(|it| it.role == Role::Leader && it.readiness.is_some());
     let Some(leader) = leader else { return Vec::new() };
     if heard_by(leader).any(|it| it == HdfsHost::OzoneManager) {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
 use super::is_class;
-use crate::cluster::{Datanode, Held, Holdings, Inventory, Replica, Unlisted};
+use crate::cluster::{Datanode, Holdings, Inventory, Replica, StoredBlock, Unlisted};
 
 /// A datanode that does not answer a probe within this time counts as unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -188,7 +188,7 @@ impl<'a> Replicas<'a> {
             // The container of an archive may have been adopted as one of keys, which never refer to its blocks.
             let of_keys =
                 page.iter().filter(|it| found.is_plain || it.flags() & inventory::ARCHIVE == 0);
-            found.blocks.extend(of_keys.map(|block| held(block, found.is_plain)));
+            found.blocks.extend(of_keys.map(|block| stored_block(block, found.is_plain)));
             let stored_index = page.iter().find_map(|block| block.block_id.replica_index);
             if let Some(stored @ 1..) = stored_index {
                 *index = stored.cast_unsigned();
@@ -213,8 +213,10 @@ impl<'a> Replicas<'a> {
             Some(State::Open | State::Closing | State::QuasiClosed | State::Closed)
         );
         // Of a block that was listed twice, the longer entry is the later one.
-        found.blocks.sort_unstable_by_key(|held| (held.local_id, std::cmp::Reverse(held.length)));
-        found.blocks.dedup_by_key(|held| held.local_id);
+        found
+            .blocks
+            .sort_unstable_by_key(|stored| (stored.local_id, std::cmp::Reverse(stored.length)));
+        found.blocks.dedup_by_key(|stored| stored.local_id);
         found.blocks.shrink_to_fit();
         Ok(found)
     }
@@ -230,22 +232,25 @@ fn add(holders: &mut Vec<Holder>, holder: Holder) {
     }
 }
 
-fn held(block: &BlockData, is_plain: bool) -> Held {
+fn stored_block(block: &BlockData, is_plain: bool) -> StoredBlock {
     let id = &block.block_id;
-    let held =
-        Held { local_id: id.local_id, bcsid: id.block_commit_sequence_id(), ..Held::default() };
+    let stored = StoredBlock {
+        local_id: id.local_id,
+        bcsid: id.block_commit_sequence_id(),
+        ..StoredBlock::default()
+    };
     if is_plain {
         let length = block.chunks.iter().fold(0_u64, |sum, chunk| sum.saturating_add(chunk.len));
-        return Held { length, ..held };
+        return StoredBlock { length, ..stored };
     }
     let age = block.metadata.iter().find(|pair| pair.key == inventory::AGE_MS);
     let age_ms: Option<u64> = age.and_then(|pair| pair.value().parse().ok());
-    Held {
+    StoredBlock {
         length: block.size().try_into().unwrap_or(0),
         age_seconds: age_ms.and_then(|age| (age / 1000).try_into().ok()),
         is_file_short: block.flags() & inventory::DATA_FILE_SHORT != 0,
         is_pending_deletion: block.flags() & inventory::PENDING_DELETION != 0,
-        ..held
+        ..stored
     }
 }
 

@@ -1,4 +1,4 @@
-//! `ozone admin recovery test`: does all of a restore but the last step, and checks the keys of the result.
+//! `ozone admin recovery test`: performs a restore from the archive except for its last step, and checks the keys of the result.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use ozone_cli::failure::Failure;
 use crate::fsck::{Bar, Target, conclude, failure};
 use crate::recovery;
 
-/// Keys that are deleted during the test keep their blocks until it ends, or for so long if it is killed.
+/// Keys that are deleted during the test keep their blocks until the test ends, or for this long if it is killed.
 const PROTECTION_MS: u64 = 6 * 3_600_000;
 
 pub(crate) fn run(
@@ -24,7 +24,7 @@ pub(crate) fn run(
     let service = super::send(session, target, Action::Flush, "")?.service;
     let (client, scm, conf) = target.connect(session, None)?;
     let (bar, mut query) = (Bar::default(), ArchiveQuery::default());
-    // Under the service's own id, the test would count as its newest backup.
+    // The protection gets another owner than the service, because otherwise the test would count as the service's newest backup.
     let owner = hdds_types::archive::owner(&service);
     (query.directory, query.service) = (directory, Some(service));
     let show = |progress: Progress<'_>| match progress {

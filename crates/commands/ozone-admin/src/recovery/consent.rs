@@ -7,13 +7,13 @@ use ozone_cli::failure::Failure;
 
 #[derive(Args, Debug)]
 pub(crate) struct Consent {
-    /// Do not ask before states are given up
+    /// Do not ask for confirmation before states are given up
     #[arg(long)]
     force: bool,
 }
 
 impl Consent {
-    /// Without a terminal, only `--force` is consent.
+    /// Asks for consent at the terminal. Without a terminal, only `--force` gives consent.
     pub(super) fn require(&self) -> Result<(), Failure> {
         if self.force {
             return Ok(());
@@ -30,7 +30,7 @@ impl Consent {
         if agrees { Ok(()) } else { Err(Failure::new("nothing was changed")) }
     }
 
-    /// For a command that scripts of earlier releases call: it names the losses on stderr, and asks only at a terminal.
+    /// Prints the losses to stderr, and asks for consent only at a terminal, so that scripts written for earlier releases keep working.
     pub(crate) fn confirm(&self, losses: &[String]) -> Result<(), Failure> {
         losses.iter().try_for_each(|line| writeln!(io::stderr(), "{line}"))?;
         if losses.is_empty() || !has_terminal() { Ok(()) } else { self.require() }

@@ -1,4 +1,4 @@
-//! `ozone admin recovery expire`, and `unprotect`, its entry from earlier releases.
+//! `ozone admin recovery expire`, and `unprotect`, the form of that command in earlier releases.
 
 use clap::Args;
 use hdds_proto::recovery::{Command, Expire, Hold, Response, Unprotect};
@@ -11,7 +11,7 @@ use super::status::{newest_backups, summary};
 use super::{Consent, OM_TIMEOUT, ask_current_scm, ask_scm, points, time};
 use crate::fsck::Target;
 
-/// SCM takes any time in the future for its present one.
+/// The value of `--before now`. SCM replaces any time in the future by its current time.
 const NOW: u64 = u64::MAX;
 
 #[derive(Args, Debug)]
@@ -75,7 +75,7 @@ pub(super) fn unprotect(
     consent.confirm(&losses(session, target, &present, &preview))?;
     ask_scm(session, target, Some(Command::Unprotect(unprotect)))?;
     if protection.is_none() {
-        // SCM has forgotten the retention time. The leader states it again with this request, or else when it starts.
+        // SCM has also dropped the retention time. The leading OM sends it again when it gets this request, or else when it starts.
         drop(points(session, target, OM_TIMEOUT));
     }
     session.print(
@@ -84,7 +84,7 @@ pub(super) fn unprotect(
     )
 }
 
-/// A line for each recovery point that the present state has, and the preview lacks.
+/// Returns a line for each recovery point that SCM's present state has and the preview lacks.
 fn losses(
     session: &Session,
     target: &Target,
@@ -108,11 +108,11 @@ fn losses(
         let kept = present
             .kept
             .iter()
-            .flat_map(|it| it.spans.iter().map(|span| span.from_ms).chain([it.since_ms]));
+            .flat_map(|kept| kept.spans.iter().map(|span| span.from_ms).chain([kept.since_ms]));
         let kept_ms = kept.chain(forgotten_since_ms(present)).min();
         if let Some(kept_ms) = kept_ms.filter(|ms| *ms < before_ms.min(present.now_ms)) {
             let times = format!("from {} to {}", time(kept_ms), time(before_ms));
-            // A listing lacks the states whose datanodes or key are absent, but SCM keeps their data too.
+            // The OM's list lacks the states whose datanodes or encryption key are unavailable, but SCM keeps their data too.
             if lost.is_empty() {
                 lost.push(format!(
                     "the data that was deleted {times}, and any state of the archive that needs it but cannot be read now"
@@ -124,24 +124,29 @@ fn losses(
         }
     }
     let backups = present.state.protections.iter().filter(|it| it.is_backup());
-    let dropped =
-        backups.filter(|it| preview.state.protections.iter().all(|kept| kept.id != it.id));
-    lost.extend(dropped.map(|it| {
-        format!("the deleted data of the backup of {} in {}", time(it.since_ms), it.directory)
+    let dropped = backups
+        .filter(|protection| preview.state.protections.iter().all(|kept| kept.id != protection.id));
+    lost.extend(dropped.map(|protection| {
+        format!(
+            "the deleted data of the backup of {} in {}",
+            time(protection.since_ms),
+            protection.directory
+        )
     }));
     let is_remembered = |service| newest_backups(&preview.state).any(|(id, _)| id == service);
     let forgotten = newest_backups(&present.state).filter(|(service, _)| !is_remembered(*service));
-    lost.extend(forgotten.map(|(_, it)| {
-        let taken = time(it.taken_ms);
+    lost.extend(forgotten.map(|(_, backup)| {
+        let taken = time(backup.taken_ms);
         format!(
             "the old blocks of any key converted since the backup of {taken} in {}",
-            it.directory
+            backup.directory
         )
     }));
     lost.into_iter().map(|what| format!("This gives up {what}")).collect()
 }
 
-/// An SCM that has lost its history learns only from the release how much of the retention time is kept. Until then, all may be.
+/// Returns the earliest time whose deleted data an SCM that has lost its history may still keep.
+/// Such an SCM learns only at the release of the hold how much of the retention time is kept. Until then, all of it may be.
 fn forgotten_since_ms(Response { state, kept, now_ms, .. }: &Response) -> Option<u64> {
     let kept = kept.as_ref().filter(|_| state.holds.iter().any(Hold::is_for_lost_history))?;
     Some(now_ms.saturating_sub(kept.retention_ms).max(state.window_dropped_ms))

@@ -54,7 +54,7 @@ pub(super) fn release(
     })
 }
 
-/// What must stay after the hold, and what the operator must know before it ends.
+/// Returns which deleted data must be kept after the release, and the notes that the operator must see before it.
 fn consequences(
     held: &Response,
     points: Result<archive::Response, Failure>,
@@ -63,8 +63,8 @@ fn consequences(
     let kept_since_ms = points.as_ref().ok().and_then(|it| it.kept_since_ms);
     let until = time(held.now_ms.saturating_add(ABANDONED_HISTORY_MS));
     let notes = match &points {
-        Ok(points) => points.histories.iter().find(|it| it.is_abandoned).map(|it| {
-            let end = time(it.end_ms);
+        Ok(points) => points.histories.iter().find(|it| it.is_abandoned).map(|history| {
+            let end = time(history.end_ms);
             vec![
                 format!("The archive has a history that a restore has abandoned, with changes up to {end}"),
                 format!("That history stays until {until}. To return to it, stop the Ozone Managers and run `ozone repair restore --dry-run`"),
@@ -78,7 +78,7 @@ fn consequences(
     if let Some(notes) = notes.filter(|_| is_restored) {
         return (Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms }, notes);
     }
-    // A hold after a restore is a step of that procedure. One on request was meant to keep these states.
+    // A hold after a restore is only a step of that procedure, but a requested hold was meant to keep states, so their loss is named.
     let requested =
         held.state.holds.iter().find(|hold| hold.is_requested).and_then(|hold| hold.from_ms);
     let expired =

@@ -1,4 +1,4 @@
-//! `ozone admin recovery status`.
+//! `ozone admin recovery status`: prints the holds, backups and protections that SCM has, and the histories in the archive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) fn summary(points: &Result<archive::Response, Failure>) -> String {
     }
 }
 
-/// With the ids of their services.
+/// Returns the id and the newest backup of each OM service that has a complete one.
 pub(super) fn newest_backups(state: &State) -> impl Iterator<Item = (&String, &Backup)> {
     let begun = state.services.iter().filter_map(|it| Some((&it.id, it.newest_backup.as_ref()?)));
     begun.filter(|(_, backup)| backup.taken_ms > 0)
@@ -95,7 +95,7 @@ fn protections(response: &Response) -> Vec<String> {
             it.id, it.directory
         ));
     }
-    // A former retention time has left a series of protections, of which the last expires last.
+    // An earlier retention time leaves a series of protections. One line stands for the series, with the expiry of its last protection.
     let spans = state.protections.iter().filter(|it| it.from_ms.is_some());
     for ((to_ms, cause), until_ms) in
         spans.map(|it| ((it.since_ms, &it.directory), it.until_ms)).collect::<BTreeMap<_, _>>()

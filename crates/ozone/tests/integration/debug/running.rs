@@ -8,7 +8,7 @@ use super::keys;
 use crate::harness::cluster::{CORRUPTION_ERRORS, Cluster, QUICK_CLOSE};
 use crate::harness::{contents, files, retry};
 
-/// Larger than a block that is packed.
+/// A size above the limit for blocks that are stored in packs.
 const LARGE_BYTES: usize = 100_000;
 const ALL_CHECKS: &str = "debug replicas verify --checksums --block-existence --container-state";
 const CONTAINERS: &str = "debug -Dhdds.datanode.dir=cluster/dn1/data datanode container";
@@ -32,7 +32,7 @@ fn start(datanodes: u8) -> Cluster {
     cluster
 }
 
-/// Followers, reports and the OM's double buffer lag behind a write.
+/// Repeats a command until its JSON output `is_done`, because followers, reports and the OM's double buffer lag behind a write.
 fn until(cluster: &Cluster, words: &str, is_done: impl Fn(&Value) -> bool) -> Value {
     retry(|| match cluster.run(words).json() {
         value if is_done(&value) => Ok(value),

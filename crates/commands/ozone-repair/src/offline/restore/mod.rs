@@ -1,7 +1,7 @@
 //! `ozone repair restore`: brings back the stopped SCM and Ozone Manager of this machine.
 //!
 //! ```text
-//!  service: what the members have ─► states: the list, and the choice ─► scm_state, om_state: take it ─► steps: what comes next
+//!  service (probe the members) ─► states (list and choose) ─► scm_state, om_state (restore) ─► steps (print what comes next)
 //! ```
 //! SCM comes first, and runs in this process while the Ozone Manager needs the archive. Each daemon's files are replaced
 //! atomically, so the command can be repeated after a crash.
@@ -28,7 +28,7 @@ use self::steps::Outcome;
 
 pub(crate) fn run(session: &Session, command: Command) -> Result<(), Failure> {
     let request = &Request::from(command);
-    // A repair goes on if the reader of its output has gone.
+    // A repair must continue even if its output has been closed.
     let mut print = |line: &str| drop(session.print(line));
     let repair = &mut Repair::new(request.dry_run, &mut print);
     ozone_daemon::limits::raise();
@@ -96,7 +96,7 @@ async fn restore(
     steps::print(conf, &done, repair)
 }
 
-/// Returns `None` if the daemon is left alone. Fails if it cannot be restored now, before anything is changed.
+/// Examines one daemon's service. Returns `None` if the daemon needs no restore, and fails if it cannot be restored at present.
 async fn examine(
     daemon: &'static Daemon,
     conf: &Configuration,

@@ -1,4 +1,4 @@
-//! Chooses and takes the state of an Ozone Manager without a leader.
+//! Chooses and restores the state of an Ozone Manager whose service has no leader: its own, one in the archive, or a backup.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -20,21 +20,21 @@ use super::steps::Outcome;
 
 /// The time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// How long datanodes get to register if the restore depends on the archive, and if it only compares with it.
+/// How long to wait for datanodes to register: the first if the restore depends on the archive, the second if it only compares a state with the archive.
 const DATANODE_WAIT: Duration = Duration::from_secs(180);
 const COMPARISON_WAIT: Duration = Duration::from_secs(60);
 const DATANODES_NAMED_MAX: usize = 20;
-/// Where the packages' timer writes.
+/// The directory to which the backup timer of the packages writes.
 const SCHEDULED_BACKUPS: &str = "/var/backups/ozone";
 const NO_SCM: &str = "no SCM is running. Start it; if it is lost, first run `ozone repair restore --scm` on its machine";
 const UNCOMPARED: &str = "Warning: this state was not compared with the archive, which may have later writes and revocations. \
     Once SCM is running, `ozone repair restore --om --dry-run` lists both, and the release names a newer state";
 
-/// Through which SCM the archive is reached.
+/// The state of the SCM through which the archive is reached.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scm {
     Running,
-    /// This command has just started it.
+    /// This command has started SCM in its own process.
     Provisional,
     Stopped,
 }
@@ -47,7 +47,7 @@ pub async fn restore(
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<Outcome> {
     let (conf, report, began) = (&session.conf, &progress(session), Instant::now());
-    // Scripts of the earlier forms may replace any state.
+    // Only the current form of the command is checked, because scripts that use the earlier forms may replace any state.
     let replaces_keys = request.form == Form::Restore && om.usable().is_some_and(|it| it.has_data);
     ensure!(
         !request.inspect || !replaces_keys || request.options.force,
@@ -60,7 +60,7 @@ pub async fn restore(
     if request.inspect && query.service.is_none() {
         query.service = named.iter().flatten().find_map(|(_, it)| it.om_service.clone());
     }
-    query.patience = request.options.wait.unwrap_or_else(|| patience(conf, om, request, scm));
+    query.patience = request.options.wait.unwrap_or_else(|| datanode_wait(conf, om, request, scm));
     let survey = if scm == Scm::Stopped {
         Err(anyhow!(NO_SCM))
     } else {
@@ -94,7 +94,7 @@ pub async fn restore(
         revoked.are_undone = request.options.undo_revocations;
         Some(revoked)
     };
-    // The archive of another cluster says nothing about a state.
+    // A state of another cluster cannot be compared with this cluster's archive.
     let is_of_cluster = |id: &str, repair: &mut Repair<'_>| {
         let Some(other) = survey.as_ref().ok().filter(|it| it.cluster_id != id) else {
             return Ok(true);
@@ -105,7 +105,7 @@ pub async fn restore(
         repair.note(&format!("Warning: {text}"));
         Ok(false)
     };
-    // The latest state needs no deleted block, and the fetch of an earlier time sets its own hold.
+    // Whether the restored state needs a hold on deletions. The latest state needs no deleted block, and fetching an earlier time sets its own hold.
     let mut can_expire = request.state.is_some();
     match &states.rows[row].source {
         Source::Local => {
@@ -157,14 +157,14 @@ pub async fn restore(
     Ok(if request.inspect { Outcome::Inspects } else { Outcome::Restored })
 }
 
-fn patience(conf: &Configuration, om: &Service, request: &Request, scm: Scm) -> Duration {
+fn datanode_wait(conf: &Configuration, om: &Service, request: &Request, scm: Scm) -> Duration {
     let is_lost = om.usable().is_none_or(|it| !it.has_data && scm == Scm::Provisional)
         && request.from.is_none();
     let replaces = request.form == Form::Restore && !request.dry_run && !request.inspect;
     match request.form {
         Form::Rebuild => DATANODE_WAIT,
         _ if replaces && is_lost => DATANODE_WAIT,
-        // A running SCM may have just started too.
+        // A running SCM may have just started too, so its datanodes may not have registered yet.
         _ if replaces && om::recovery::archives(conf) => COMPARISON_WAIT,
         _ if scm == Scm::Provisional => COMPARISON_WAIT,
         _ => Duration::ZERO,
@@ -184,7 +184,7 @@ fn progress(session: &Session) -> impl Fn(Progress<'_>) {
         };
         if is_last || printed.get().elapsed() >= PROGRESS_INTERVAL {
             printed.set(Instant::now());
-            // A repair goes on if the reader of its output has gone.
+            // A repair must continue even if its output has been closed.
             drop(session.print(&line));
         }
     }
@@ -216,7 +216,7 @@ fn list<'a>(
     if request.inspect {
         states.rows[0].rank = None;
     }
-    // Only a backup that may be the newest state is worth reading.
+    // Ranking a backup means reading it, so only a backup that may be the newest state is ranked.
     let newest_ms =
         states.newest().filter(|row| *row != 0).and_then(|row| states.rows[row].until_ms);
     let chooses =
@@ -238,7 +238,7 @@ fn unreadable(error: &anyhow::Error) -> State {
     State::new(Source::Archive(None), "archive", format!("{error:#}"))
 }
 
-/// Only the history that the query selects has a rank.
+/// Returns a row for each history in the archive. Only the history that the query selects gets a rank.
 fn archived(om: &Service, survey: &Survey) -> Vec<State> {
     let row = |epoch, time_ms, index| State {
         until_ms: Some(time_ms),
@@ -278,16 +278,16 @@ fn archived(om: &Service, survey: &Survey) -> Vec<State> {
     rows
 }
 
-/// The service's backups on this machine, the newest first.
+/// Returns the service's backups on this machine, newest first.
 fn known_backups(om: &Service, survey: Option<&Survey>) -> Vec<(PathBuf, Backup)> {
     let scheduled = PathBuf::from(SCHEDULED_BACKUPS);
     let directories = survey.iter().flat_map(|it| &it.backups).chain([&scheduled]);
     let mut found: Vec<_> =
         directories.filter(|it| it.is_absolute()).flat_map(|it| backup::find(it)).collect();
     let cluster_id = survey.map(|it| &it.cluster_id).or(om.usable().map(|it| &it.cluster_id));
-    found.retain(|(_, it)| {
-        cluster_id.is_none_or(|id| *id == it.cluster_id)
-            && it.om_service.as_ref().is_none_or(|id| *id == om.member.service)
+    found.retain(|(_, backup)| {
+        cluster_id.is_none_or(|id| *id == backup.cluster_id)
+            && backup.om_service.as_ref().is_none_or(|id| *id == om.member.service)
     });
     found.sort_by_key(|(_, it)| Reverse(it.taken_ms));
     found.dedup_by_key(|(_, it)| it.taken_ms);
@@ -316,7 +316,7 @@ fn choose(
         Form::Recover => Some(0),
         _ if request.from.is_some() => states.first_backup(),
         _ if needs_archive => states.rows.iter().position(|it| is_archive(it) && it.rank.is_some()),
-        // An archive that cannot be read now may be hours ahead of a backup.
+        // If the archive cannot be read, no backup is chosen automatically, because the archive may be hours ahead of it.
         _ => states.newest().filter(|row| *row == 0 || failure.is_none()),
     };
     match (row, failure.map(|error| format!("{error:#}")).unwrap_or_default()) {
@@ -328,7 +328,8 @@ fn choose(
     }
 }
 
-/// Names a state that is newer than the chosen row with its log index, and returns whether there is one.
+/// Checks whether a listed state is newer than the chosen `row` with its log `index`. If so, this warns and asks, or fails unless the choice is deliberate.
+/// Returns whether there is a newer state.
 fn admit_older(
     states: &States<'_>,
     (row, index): (usize, u64),
@@ -346,7 +347,7 @@ fn admit_older(
         newest + 1,
         states.rows[row].name
     );
-    // Scripts use the earlier forms to go back on purpose from a state that is still here.
+    // Scripts use the earlier forms of the command to go back on purpose from a state that this machine still has.
     let is_deliberate =
         request.form != Form::Restore && (row == 0 || states.rows[0].rank.is_some());
     ensure!(

@@ -1,4 +1,4 @@
-//! The command line. The forms of earlier releases become requests whose source is fixed.
+//! The command line of `ozone repair restore`. Each form of earlier releases becomes a [`Request`] with a fixed source.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use om::recovery::ArchiveQuery;
 use ozone_cli::time;
 
-/// Each keeps what it replaces, as `NAME.before-TIME`.
+/// The commands that restore a daemon. Each keeps the files that it replaces, as `NAME.before-TIME`.
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Bring back this machine's stopped OM and SCM from the newest state that is left, and print the next steps
@@ -28,7 +28,7 @@ pub struct RestoreArgs {
     /// Take the backup in this directory, or the newest one in its subdirectories
     #[arg(long, value_name = "DIR", conflicts_with_all = ["epoch", "stream"])]
     from: Option<PathBuf>,
-    /// Take the state with this number in the Ozone Manager's list; with only --scm, in that of SCM
+    /// Take the state with this number in the Ozone Manager's list of states, or in SCM's list if only --scm is given
     #[arg(long, value_name = "N", conflicts_with_all = ["epoch", "directory", "from_datanodes"])]
     state: Option<usize>,
     /// Restore a read-only Ozone Manager that changes nothing in SCM, to look at that state beside the running service
@@ -37,13 +37,13 @@ pub struct RestoreArgs {
     /// Only list the states and print the steps
     #[arg(long = "dry-run")]
     dry_run: bool,
-    /// Run as root although the metadata directory belongs to another user, because the daemon does so too
+    /// Run as root although the metadata directory belongs to another user; use this if the daemon runs as root too
     #[arg(long, hide_short_help = true)]
     as_root: bool,
     /// Earlier form of --from
     #[arg(value_name = "DIR", conflicts_with_all = ["at", "epoch", "stream", "service", "from"])]
     directory: Option<PathBuf>,
-    /// Take the archive, also if this machine has a newer state
+    /// Restore from the archive, even if this machine has a newer state
     #[arg(long, conflicts_with_all = ["directory", "from", "scm"], hide_short_help = true)]
     from_datanodes: bool,
 }
@@ -51,10 +51,10 @@ pub struct RestoreArgs {
 /// What `restore` and `rebuild` have in common.
 #[derive(Args, Debug, Default)]
 pub struct Options {
-    /// The Ozone Manager (default: if it belongs on this machine and is stopped)
+    /// Restore the Ozone Manager (default: if it is configured on this machine and is stopped)
     #[arg(long)]
     pub om: bool,
-    /// SCM (default: likewise)
+    /// Restore SCM (default: if it is configured on this machine and is stopped)
     #[arg(long)]
     pub scm: bool,
     /// Restore the state at this time, such as "2027-01-31 14:05:00" (local time), 2027-01-31T13:05:00Z or "15m ago" (default: the last)
@@ -63,19 +63,20 @@ pub struct Options {
     /// Also bring back the access keys and permissions that were revoked after that state
     #[arg(long)]
     pub undo_revocations: bool,
-    /// Do not ask, and restore although a newer state exists, or later changes or the blocks of keys may be missing
+    /// Do not ask for confirmation, and restore even if a newer state exists, or if later changes or the blocks of keys may be missing
     #[arg(long)]
     pub force: bool,
-    /// The name of the directory hdds/CID-... on every data disk (default: that on this machine's data disks)
+    /// The cluster id, which is the name of the directory hdds/CID-... on every data disk (default: the id on this machine's data disks)
     #[arg(long = "clusterid", visible_alias = "cluster-id", value_name = "ID")]
     pub cluster_id: Option<String>,
     /// How long to wait for the datanodes to register (default: up to 3m)
     #[arg(long, value_name = "DURATION", value_parser = time::duration)]
     pub wait: Option<Duration>,
-    /// Restore this history of the service, as `ozone admin archive status` lists it
+    /// Restore the history with this epoch, as `ozone admin archive status` lists it; each restore begins a new epoch
     #[arg(long, value_name = "NUMBER", hide_short_help = true)]
     epoch: Option<u64>,
-    /// Restore this stream
+    /// Restore from the stream with this id, as `ozone admin archive status` lists it;
+    /// a stream is the part of the archive that one OM has written without a gap
     #[arg(long, value_name = "ID", hide_short_help = true, value_parser = |text: &str| u64::from_str_radix(text, 16))]
     stream: Option<u64>,
     /// Restore the archive of this OM service (default: the configured one)
@@ -83,7 +84,7 @@ pub struct Options {
     service: Option<String>,
 }
 
-/// Which daemon of this machine.
+/// The daemon of this machine that `recover` or `reset` acts on.
 #[derive(Args, Debug)]
 pub struct Target {
     /// The Ozone Manager of this machine
@@ -97,10 +98,10 @@ pub struct Target {
     dry_run: bool,
 }
 
-/// How the command was spelled.
+/// The form in which the command was given. All but `Restore` are from earlier releases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Form {
-    /// It chooses the source.
+    /// `restore`, which chooses the source itself.
     #[default]
     Restore,
     /// `restore DIR`.
@@ -158,18 +159,18 @@ impl From<Command> for Request {
 }
 
 impl Request {
-    /// Whether the command finds out which daemons need it.
+    /// Whether neither `--om` nor `--scm` is given, so that the command finds out which daemons need a restore.
     pub fn is_automatic(&self) -> bool {
         !self.options.om && !self.options.scm
     }
 
-    /// Whether it names a particular state of the archive.
+    /// Whether the request names a particular state of the archive.
     pub fn selects_in_archive(&self) -> bool {
         let Options { at, epoch, stream, service, .. } = &self.options;
         self.from.is_none() && (at.or(*epoch).or(*stream).is_some() || service.is_some())
     }
 
-    /// Whether it names a state, instead of leaving the choice to the command.
+    /// Whether the request names a state, instead of leaving the choice to the command.
     pub fn is_specific(&self) -> bool {
         self.selects_in_archive() || self.from.is_some() || self.state.is_some() || self.inspect
     }

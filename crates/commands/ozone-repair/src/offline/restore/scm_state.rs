@@ -1,4 +1,4 @@
-//! Chooses and takes the state of an SCM without a leader. Whichever it is, the datanodes' reports bring it up to date.
+//! Chooses and restores the state of an SCM whose service has no leader. The datanodes' reports bring any such state up to date.
 
 use anyhow::ensure;
 use ozone_config::Configuration;
@@ -9,7 +9,7 @@ use super::service::{Service, is_same_cluster};
 use super::states::{Source, State, States, named_backups};
 use super::steps::Outcome;
 
-/// Returns `None` if SCM is left to the operator.
+/// Restores SCM. Returns `None` if SCM is left stopped and unchanged, for the operator to start.
 pub fn restore(
     conf: &Configuration,
     scm: &Service,
@@ -17,7 +17,7 @@ pub fn restore(
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<Option<Outcome>> {
     let (options, local) = (&request.options, scm.usable().filter(|it| it.has_data));
-    // Going back to an earlier namespace is no reason to give up the other SCMs.
+    // Going back to an earlier namespace is no reason to discard the states of the other SCMs.
     if request.form == Form::Restore
         && !options.scm
         && request.is_specific()
@@ -61,7 +61,7 @@ pub fn restore(
         );
         if request.form == Form::Rebuild || scm.is_intact(request) {
             repair.note(&format!("{} has the cluster's containers, and is kept", path.display()));
-            // With peers, only a repair has made it the only member: this run continues an interrupted one.
+            // An SCM with configured peers can only have become the sole member through a repair, so this run continues an interrupted one.
             return Ok(Some(if local.is_alone && !scm.member.peers.is_empty() {
                 Outcome::Restored
             } else {

@@ -1,4 +1,4 @@
-//! What the members of one service have: this machine's by its files, and the others by their responses.
+//! Finds the state of each member of one service: that of this machine's member from its files, and those of the others by probing them.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
@@ -43,13 +43,13 @@ pub static SCM: Daemon = Daemon {
 
 pub struct Service {
     pub daemon: &'static Daemon,
-    /// That of this machine.
+    /// The member on this machine.
     pub member: Member,
     pub is_running: bool,
     pub local: anyhow::Result<Option<LocalState>>,
-    /// Whether it is to get the state of the leader.
+    /// Whether this machine's member is to be emptied, so that it gets the leader's state.
     pub joins: bool,
-    /// All members, unless the request leaves no choice.
+    /// The results of probing all members. The list is empty if the request leaves no choice of the source.
     pub probed: Vec<cluster_status::Member>,
 }
 
@@ -65,7 +65,7 @@ impl Service {
             require_owner(&member)?;
         }
         member.undo_interrupted(repair)?;
-        // The undo may have brought back the file that names its Raft group.
+        // The member is read again, because the undo may have brought back the file that names its Raft group.
         let member = (daemon.member)(conf)?;
         let chooses = request.form == Form::Restore && !request.inspect;
         let probed =
@@ -87,14 +87,14 @@ impl Service {
         self.probed.iter().find(|it| it.role == Role::Leader)
     }
 
-    /// Whether its own state only needs a start. An operator who names the daemon has tried that.
+    /// Whether the member's own state is usable and the daemon only needs a start. An operator who names the daemon is assumed to have tried that.
     pub fn is_intact(&self, request: &Request) -> bool {
         request.is_automatic()
             && self.member.rejection().is_none()
             && self.usable().is_some_and(|it| it.is_alone)
     }
 
-    /// Fails if the running members have created a new cluster, as their units do on empty disks.
+    /// Fails if the running members have created a new cluster, as their systemd units do on empty disks.
     pub fn check_leader(&self, conf: &Configuration, request: &Request) -> anyhow::Result<()> {
         const ADVICE: &str = "If it was started on an empty disk, stop all Ozone Managers and SCMs, and repeat this command; \
                               otherwise add --force. Nothing was changed";
@@ -125,7 +125,7 @@ impl Service {
     }
 }
 
-/// The daemon could not open the files that root would create.
+/// Fails if root runs the command on another user's directory, because the daemon could not open the files that root would create.
 fn require_owner(member: &Member) -> anyhow::Result<()> {
     let owner =
         member.directory.ancestors().find_map(|it| it.metadata().ok()).map_or(0, |it| it.uid());

@@ -24,7 +24,7 @@ pub enum Source {
     /// The archive, with the epoch if it can be read.
     Archive(Option<u64>),
     Backup(PathBuf),
-    /// Their container reports.
+    /// The container reports of the datanodes, from which SCM can be rebuilt.
     Datanodes,
 }
 
@@ -33,10 +33,10 @@ pub struct State {
     pub source: Source,
     pub name: String,
     pub description: String,
-    /// The time of its last change, in milliseconds since 1970.
+    /// The time of the state's last change, in milliseconds since 1970.
     pub until_ms: Option<u64>,
-    /// Its last log index, if it may be taken without being named. Log indexes grow from each epoch to the next. A
-    /// member whose last entries the service has discarded ranks below the archive.
+    /// The state's last log index, or `None` if it must not be chosen automatically. Log indexes grow from each epoch to the next.
+    /// A member whose last entries the service has discarded ranks below the archive.
     pub rank: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ impl State {
         Self::new(Source::Peer, &format!("{} ({})", peer.id, peer.rpc.host), description)
     }
 
-    /// Keeps the command from choosing it.
+    /// Excludes this state from the automatic choice, and adds the reason to its description.
     pub fn pass_over(&mut self, reason: &str) {
         if self.rank.take().is_some() {
             self.description = format!("{}; {reason}", self.description);
@@ -108,10 +108,10 @@ pub fn named_backups(
     let mut found = backup::find(directory);
     found.retain(|(path, _)| request.form == Form::Restore || path == directory);
     if found.is_empty() {
-        // This says why.
+        // Opening the directory as a backup fails with the reason why none was found.
         found.push((directory.to_owned(), backup::open(directory, daemon)?));
     }
-    found.retain(|(_, it)| request.options.at.is_none_or(|at_ms| it.taken_ms <= at_ms));
+    found.retain(|(_, backup)| request.options.at.is_none_or(|at_ms| backup.taken_ms <= at_ms));
     ensure!(
         !found.is_empty(),
         "{} has no backup from before the time of --at",
@@ -127,15 +127,15 @@ pub struct States<'a> {
 }
 
 impl<'a> States<'a> {
-    /// The members' states, and the `stored` ones.
+    /// Lists this machine's state, then the `stored` ones, then those of the peers.
     pub fn new(service: &'a Service, stored: Vec<State>) -> Self {
         let peers = service
             .probed
             .iter()
-            .filter(|it| service.member.peers.iter().any(|peer| peer.node == it.id));
-        let peers = peers.map(|it| State {
-            rank: (service.joins && it.role == Role::Leader).then_some(u64::MAX),
-            ..State::of_peer(it)
+            .filter(|probed| service.member.peers.iter().any(|peer| peer.node == probed.id));
+        let peers = peers.map(|probed| State {
+            rank: (service.joins && probed.role == Role::Leader).then_some(u64::MAX),
+            ..State::of_peer(probed)
         });
         Self {
             service,
@@ -151,7 +151,7 @@ impl<'a> States<'a> {
         }
     }
 
-    /// Of equal ones, the first.
+    /// Returns the row with the highest rank, and the first of them if several have it.
     pub fn newest(&self) -> Option<usize> {
         let ranked = self.rows.iter().enumerate().filter(|(_, it)| it.rank.is_some());
         ranked.min_by_key(|(_, it)| Reverse(it.rank)).map(|(row, _)| row)
@@ -181,7 +181,7 @@ impl<'a> States<'a> {
         repair.note(&format!("Taking state {}, {}", row + 1, self.rows[row].name));
     }
 
-    /// Asks an operator at a terminal: stopped members look like lost ones, and a number may be from an earlier list.
+    /// Asks for confirmation at a terminal, because stopped members look like lost ones, and the number of `--state` may be from an earlier list.
     pub fn confirm(&self, request: &Request) -> anyhow::Result<()> {
         if request.state.is_some() {
             return ask(request, "");
@@ -200,7 +200,7 @@ impl<'a> States<'a> {
     }
 }
 
-/// Asks only at a terminal.
+/// Asks for confirmation, unless there is no terminal or the request has `--force` or `--dry-run`.
 pub fn ask(request: &Request, preface: &str) -> anyhow::Result<()> {
     if request.dry_run
         || request.options.force

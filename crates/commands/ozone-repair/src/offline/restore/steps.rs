@@ -6,24 +6,24 @@ use ozone_daemon::recovery::Repair;
 
 use super::service::Service;
 
-/// Datanodes register, report and create pipelines at one heartbeat each, which outlasts the default of `safemode wait`.
+/// The timeout to advise for `safemode wait`. Datanodes need one heartbeat each to register, report and create pipelines, which exceeds the default.
 const SAFE_MODE_WAIT_SECONDS: u32 = 300;
-/// A protection covers every block that exists when its backup ends, and so those of all earlier backups.
+/// The advice works because a protection covers every block that exists when its backup ends, which includes the blocks of all earlier backups.
 const FORGOTTEN_PROTECTIONS: &str = "Warning: SCM has forgotten the protections of the backups that its state lacks, so they may lose their data after the release. \
     To keep them whole, first run `ozone admin backup NEW_DIR --protect DURATION`.";
 
 /// What has become of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It is unchanged.
+    /// The member is unchanged.
     Kept,
-    /// It is empty, and gets the leader's state.
+    /// The member is empty, and gets the leader's state when it starts.
     Joins,
-    /// It is the only member, with its own state.
+    /// The member is the only one of its service, with its own state.
     Recovered,
-    /// It is the only member, with a state from elsewhere.
+    /// The member is the only one of its service, with a state from another source.
     Restored,
-    /// It serves a state read-only.
+    /// The member serves a state read-only.
     Inspects,
 }
 
