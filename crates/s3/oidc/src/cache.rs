@@ -1,4 +1,4 @@
-//! Keeps the keys of a provider, and fetches them again when they are old or none fits a token.
+//! Caches the signing keys of a provider, and fetches them again when they are old or none of them verifies a token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use crate::keys::KeySet;
 
 /// How long a key that the provider has withdrawn stays valid, while the provider responds.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// Forged tokens cause no more requests than this. A token of a new key waits for the next one instead of failing.
+/// The shortest time between two fetches, which limits the requests that forged tokens can cause.
+/// A token that is signed with a new key waits for the next fetch instead of failing.
 pub(crate) const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
 struct Fetched {
     keys: Option<Arc<KeySet>>,
-    /// When the last attempt began, and why it failed.
+    /// When the last fetch began, and why it failed, if it did.
     attempted: Option<Instant>,
     failure: Option<String>,
 }
@@ -30,7 +31,7 @@ pub(crate) struct KeyCache {
 }
 
 impl KeyCache {
-    /// As [`KeySet::verify`].
+    /// Verifies a token like [`KeySet::verify`], and calls `fetch` if the cached keys are old or none of them has signed it.
     pub async fn verify<F>(
         &self,
         token: &str,
@@ -62,7 +63,7 @@ impl KeyCache {
     }
 
     async fn refresh(&self, fetch: impl Future<Output = anyhow::Result<KeySet>>) {
-        // Recorded first, so that a client that disconnects lifts no limit.
+        // The attempt is recorded first, so that a client cannot bypass the rate limit by disconnecting, which cancels this future.
         {
             let mut last = self.last.lock();
             (last.attempted, last.failure) =

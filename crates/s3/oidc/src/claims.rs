@@ -7,11 +7,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{SHA256, SHA384, SHA512, digest};
 use serde_json::{Map, Value};
 
-/// Lists the claims that are too large for the token (OpenID Connect Core 5.6.2).
+/// The claim that lists the claims which are too large for the token (OpenID Connect Core 5.6.2).
 const CLAIM_NAMES: &str = "_claim_names";
-/// Entra ID's implicit flow has this in place of [`CLAIM_NAMES`].
+/// The claim that Entra ID's implicit flow sends in place of [`CLAIM_NAMES`].
 const HAS_GROUPS: &str = "hasgroups";
-/// These describe the token rather than its subject, so UserInfo cannot add them.
+/// The claims that describe the token rather than its subject. A UserInfo response cannot add them.
 const OF_TOKEN: [&str; 8] = ["aud", "azp", "exp", "iat", "nbf", "nonce", "at_hash", "client_id"];
 
 /// The claims of a verified token.
@@ -24,13 +24,13 @@ impl Claims {
         self.0.get(name)
     }
 
-    /// A claim that is one string; empty if it is not.
+    /// Returns a claim that is a single string, or an empty string for any other claim.
     pub fn text(&self, name: &str) -> &str {
         self.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// The values of all claims, as texts that are not empty. A member of an object is named `CLAIM.MEMBER`, unless a claim has that
-    /// name. An address that the provider calls unverified is left out, because its user could have typed any.
+    /// Returns the non-empty values of all claims as strings. A member of an object is named `CLAIM.MEMBER`, unless a claim has that name.
+    /// An email address that the provider marks as unverified is omitted, because its user could have entered any address.
     pub fn texts(&self) -> BTreeMap<String, Vec<String>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         self.visit(&mut |name, value| {
@@ -78,7 +78,7 @@ impl Claims {
         self.withheld().iter().any(|it| it == name)
     }
 
-    /// The claims with values that are no texts, such as a list of objects. [`Self::texts`] does not show all that they say.
+    /// Returns the names of the claims with structured values, such as a list of objects, which [`Self::texts`] does not represent completely.
     pub fn structured(&self) -> Vec<String> {
         let is_structure = |item: &Value| {
             item.as_object().is_some_and(|it| !it.is_empty())
@@ -91,12 +91,12 @@ impl Claims {
         names
     }
 
-    /// Whom the token is for: `aud`. At some providers, the client that requests a token chooses it.
+    /// Returns the claim `aud`. At some providers, the client that requests a token chooses its value.
     pub fn audiences(&self) -> Vec<String> {
         self.get("aud").map(texts_of).unwrap_or_default()
     }
 
-    /// The client that the token was issued to: the authorized party `azp`, or else the audiences. It is empty if `azp` is malformed.
+    /// Returns the client that the token was issued to: the authorized party `azp`, or else the audiences. The result is empty if `azp` is malformed.
     pub fn clients(&self) -> Vec<String> {
         let party = self.get("azp").filter(|it| !it.is_null() && *it != "");
         party.map_or_else(|| self.audiences(), texts_of)

@@ -1,4 +1,4 @@
-//! Requests to a provider.
+//! HTTP requests to an OpenID Connect provider: for its discovery document, its keys and UserInfo.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct Discovery {
     pub authorization_endpoint: Option<String>,
     /// Where a client gets tokens.
     pub token_endpoint: Option<String>,
-    /// How a client may present its secret there.
+    /// How a client may present its secret at the token endpoint.
     #[serde(default)]
     pub token_endpoint_auth_methods_supported: Vec<String>,
     /// Where an access token yields the claims of its subject.
@@ -51,10 +51,10 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// `certificates`, in PEM, replace the trust store of the machine. Requests follow `HTTPS_PROXY` and `NO_PROXY`.
+    /// Prepares the HTTP client. `certificates`, in PEM, replace the trust store of the machine. Requests follow `HTTPS_PROXY` and `NO_PROXY`.
     ///
     /// # Errors
-    /// They are malformed.
+    /// The certificates are malformed.
     pub fn new(issuer: &str, certificates: Option<&str>) -> anyhow::Result<Self> {
         let tls = certificates.map_or_else(
             || hadoop_keystore::tls_client(None, None),
@@ -83,7 +83,7 @@ impl Endpoint {
         request
             .headers_mut()
             .insert(header::ACCEPT, header::HeaderValue::from_static("application/json"));
-        // Some providers reject a request without it.
+        // Some providers reject a request without a `User-Agent`.
         request
             .headers_mut()
             .insert(header::USER_AGENT, header::HeaderValue::from_static("Ozonide"));
@@ -120,7 +120,7 @@ impl Endpoint {
     /// Fetches the discovery document.
     ///
     /// # Errors
-    /// The provider does not respond, or calls itself by another URL.
+    /// The provider does not respond, or its document names another issuer.
     #[compile_once]
     pub async fn discover(&self) -> anyhow::Result<Discovery> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
@@ -135,7 +135,7 @@ impl Endpoint {
         Ok(found)
     }
 
-    /// `None` if the provider has no UserInfo endpoint.
+    /// Fetches the claims of an access token's subject. Returns `None` if the provider has no UserInfo endpoint.
     pub(crate) async fn user_info(
         &self,
         access_token: &str,

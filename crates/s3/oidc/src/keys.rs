@@ -8,12 +8,12 @@ use serde_json::{Map, Value};
 
 use crate::TokenError;
 
-/// The tolerated difference between the clocks of provider and verifier, for a token's beginning.
+/// The tolerated difference between the clocks of provider and verifier. It applies to the start of a token's validity, not to its expiry.
 const CLOCK_SKEW_SECONDS: u64 = 60;
 
 struct Key {
     id: Option<String>,
-    /// A key that names none can be used with all algorithms of its family.
+    /// A key that names no algorithm can be used with all algorithms of its family.
     algorithm: Option<Algorithm>,
     key: DecodingKey,
 }
@@ -47,7 +47,7 @@ impl KeySet {
         Ok(Self(keys))
     }
 
-    /// The claims; `None` if none of these keys has signed the token.
+    /// Verifies a token and returns its claims, or `None` if none of these keys has signed it.
     pub fn verify(&self, token: &str) -> Result<Option<Map<String, Value>>, TokenError> {
         let header = jsonwebtoken::decode_header(token)?;
         if AlgorithmFamily::Hmac.algorithms().contains(&header.alg) {

@@ -27,7 +27,7 @@ pub use crate::claims::{Claims, texts_of};
 pub use crate::endpoint::{Discovery, Endpoint};
 use crate::keys::KeySet;
 
-/// The longest token, as at AWS.
+/// The size limit of a token, which is the same as at AWS.
 const TOKEN_BYTES_MAX: usize = 20_000;
 /// Google documents that its tokens have this issuer with or without the scheme.
 const GOOGLE: &str = "https://accounts.google.com";
@@ -36,13 +36,13 @@ const GOOGLE: &str = "https://accounts.google.com";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It is malformed or forged, or has another audience.
+    /// The token is malformed or forged, or has another audience.
     #[error("{0}")]
     Invalid(String),
-    /// Its signature is valid, but it has expired.
+    /// The token's signature is valid, but the token has expired.
     #[error("the token has expired")]
     Expired,
-    /// The provider does not return the token's key, or the claims of UserInfo.
+    /// The request for the provider's keys, or for its UserInfo, has failed.
     #[error("failed to query the provider: {0}")]
     Unreachable(String),
 }
@@ -59,10 +59,10 @@ impl From<jsonwebtoken::errors::Error> for TokenError {
     }
 }
 
-/// The issuer that a token claims, unverified.
+/// Returns the issuer that a token claims, without verifying the token.
 ///
 /// # Errors
-/// It is no JWT, or has no issuer.
+/// The token is too long, is not a JWT, or has no issuer.
 pub fn issuer_of(token: &str) -> Result<String, TokenError> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(TokenError::Invalid(format!(
@@ -77,7 +77,7 @@ pub fn issuer_of(token: &str) -> Result<String, TokenError> {
 /// Checks that a text is a JWK set with a usable key.
 ///
 /// # Errors
-/// It is not.
+/// The text is not a JWK set, or has no supported key for signatures.
 pub fn check_keys(json: &str) -> anyhow::Result<()> {
     KeySet::parse(json.as_bytes()).map(drop)
 }
@@ -94,7 +94,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Sends no request. `keys` is a JWK set that replaces the discovery.
+    /// Creates an issuer without sending any request. If `keys` is given, that JWK set is used instead of discovering the provider's keys.
     ///
     /// # Errors
     /// The keys are malformed.
@@ -107,7 +107,7 @@ impl Issuer {
         })
     }
 
-    /// Where the provider is.
+    /// Returns the endpoint for requests to the provider.
     pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }

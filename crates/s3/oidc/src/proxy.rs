@@ -18,7 +18,7 @@ use rustls::ClientConfig;
 
 type TunnelClient = Client<HttpsConnector<Tunnel<HttpConnector>>, Full<Bytes>>;
 
-/// It gets `CONNECT` requests, so TLS still ends at the provider.
+/// An HTTP proxy. Requests pass through a `CONNECT` tunnel, so TLS still ends at the provider.
 #[derive(Clone)]
 pub(crate) struct Proxy {
     /// A malformed `HTTPS_PROXY` fails only the requests that need it.
@@ -49,7 +49,7 @@ impl Proxy {
     }
 }
 
-/// No error quotes the URL, because it may contain a password.
+/// Creates a client that tunnels through the proxy at `url`. No error quotes the URL, because it may contain a password.
 fn connect(url: &str, tls: &ClientConfig) -> anyhow::Result<TunnelClient> {
     const FORM: &str = "HTTPS_PROXY must be http://[USER:PASSWORD@]HOST:PORT";
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
@@ -79,7 +79,7 @@ fn is_proxied(url: &Uri, exceptions: &str) -> bool {
         && !exceptions.any(|exception| covers(exception, &host, port))
 }
 
-/// An exception is `*`, a range of addresses, or an address or a domain with an optional port.
+/// Whether an entry of `NO_PROXY` covers a host. An entry is `*`, a range of addresses, or an address or a domain with an optional port.
 fn covers(exception: &str, host: &str, port: u16) -> bool {
     if let Some((network, length)) = exception.split_once('/') {
         return is_in_range(host, network, length).unwrap_or(false);

@@ -166,7 +166,7 @@ async fn the_access_token_hash_is_that_of_the_example_in_the_specification() {
     assert_eq!(claims(&json!({})).await.is_issued_with("other"), None);
 }
 
-/// Without keys, it is down.
+/// A fake provider that counts its fetches. If it publishes no keys, a fetch fails as if it were down.
 #[derive(Default)]
 struct Provider {
     cache: KeyCache,

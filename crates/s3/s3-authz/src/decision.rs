@@ -77,7 +77,7 @@ pub fn authorize(request: &Request<'_>) -> Decision {
     }
     let outer = Request { action: inner.action, ..*request };
     if let Some(denial) =
-        [request, &outer, &same].into_iter().find_map(|it| denial(it, &|_, _| true))
+        [request, &outer, &same].into_iter().find_map(|variant| denial(variant, &|_, _| true))
     {
         return Decision::Deny(denial);
     }
@@ -110,7 +110,8 @@ fn in_snapshot(name: &str) -> Option<&str> {
     Some(rest.split_once('/').map_or("", |(_, key)| key))
 }
 
-/// The former name of what a request reads in the trash of another user, who by deleting it has not meant to publish it.
+/// Returns the original name of a key or prefix that a request reads in another user's trash.
+/// Denials for that name must still apply, because deleting a key is not meant to publish it.
 /// Ozone's clients move `KEY` to `.Trash/USER/CHECKPOINT/KEY`, and those of HDFS to `user/USER/.Trash/CHECKPOINT/KEY`.
 fn before_trash<'a>(request: &Request<'a>) -> Option<Scope<'a>> {
     let (Scope::Key(name) | Scope::Prefix(name)) = request.scope else { return None };
@@ -128,7 +129,7 @@ fn before_trash<'a>(request: &Request<'a>) -> Option<Scope<'a>> {
     }
 }
 
-/// If the name of a file or directory is taken in the trash, clients append the time in milliseconds to it.
+/// Removes the timestamps from a path in the trash. If the name of a file or directory is taken there, clients append the time in milliseconds to it.
 fn without_trash_stamps(path: &str) -> String {
     const STAMP_DIGITS: usize = 13;
     let names = path.split('/').map(|mut name| {
@@ -271,7 +272,7 @@ fn has_ambiguous_path(request: &Request<'_>) -> bool {
 
 fn acl_grants(request: &Request<'_>) -> bool {
     let Request { bucket, action, .. } = request;
-    // Roles and the users of one account own no objects. No user has the empty name, so they get only what groups get.
+    // Roles and the users of a single account own no objects. They are given the empty name, which no user has, so that only grants to groups apply.
     let is_nameless = request.principal.is_role || request.model == AccessModel::Account;
     let user = request.principal.user.map(|user| if is_nameless { "" } else { user });
     let permits = |acl: &[Grant], wanted: Permission| {

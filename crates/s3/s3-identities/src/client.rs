@@ -1,4 +1,4 @@
-//! The requests of [`om_proto::identity`].
+//! A client for the OM's requests about users, keys, groups, policies, roles and providers ([`om_proto::identity`]).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use om_proto::identity::{
 use ozone_client::s3_secret::{S3Secret, SignFor};
 use ozone_client::{ClientError, OzoneClient};
 
-/// Whether an error says that the OMs are older, or not finalized.
+/// Whether an error means that the OMs lack the request, because they run an earlier release or are not finalized.
 pub fn is_unsupported(error: &ClientError) -> bool {
     let is_unknown = |message: &str| message.starts_with(om_proto::rejections::UNKNOWN_KIND);
     error.status() == Some(Status::NotSupportedOperation)
@@ -25,7 +25,7 @@ fn random() -> Result<[u8; 32], ClientError> {
     Ok(bytes)
 }
 
-/// An additional key with a random id and secret, yet to be created.
+/// Generates an additional access key with a random id and secret. The key is not stored yet.
 ///
 /// # Errors
 /// The system has no random bytes.
@@ -34,7 +34,7 @@ pub fn new_key(user: &str) -> Result<AccessKey, ClientError> {
     Ok(AccessKey { id, secret, user: user.to_owned(), ..AccessKey::default() })
 }
 
-/// Sends requests as the user of this client. All methods fail with the OM's rejection, or if it does not respond.
+/// Sends identity requests as the user of the wrapped client. Every method fails if the OM rejects the request or does not respond.
 #[derive(Clone, Copy)]
 pub struct Identities<'a>(pub &'a OzoneClient);
 
@@ -47,7 +47,7 @@ impl Identities<'_> {
             .map(drop)
     }
 
-    /// Makes a change that neither replaces anything nor creates a user on its way.
+    /// Makes a change without options: it neither replaces an existing entity nor creates a missing user.
     pub async fn change(self, action: Action) -> Result<(), ClientError> {
         self.submit(Change { action: Some(action), ..Change::default() }).await
     }
@@ -76,7 +76,7 @@ impl Identities<'_> {
         Ok((found.users.pop().ok_or(ClientError::Malformed("the user"))?, found.keys))
     }
 
-    /// An access key in any state.
+    /// Returns an access key, even if it is disabled or has expired.
     pub async fn key(self, id: &str) -> Result<AccessKey, ClientError> {
         self.query(Subject::Key(id.to_owned()))
             .await?
@@ -85,7 +85,7 @@ impl Identities<'_> {
             .ok_or(ClientError::Malformed("the access key"))
     }
 
-    /// A role, in any letter case. Older OMs have none.
+    /// Returns the role with this name, in any letter case. Older OMs have no roles.
     pub async fn role(self, name: &str) -> Result<Option<Role>, ClientError> {
         match self.query(Subject::Role(name.to_owned())).await {
             Err(error) if is_unsupported(&error) => Ok(None),
@@ -93,7 +93,7 @@ impl Identities<'_> {
         }
     }
 
-    /// A role whose `policies` include the attached ones, as they hold for its sessions.
+    /// Returns a role whose `policies` include the attached ones, so that they are all the policies that apply to its sessions.
     pub async fn role_in_force(self, name: &str) -> Result<Option<Role>, ClientError> {
         let mut found = match self.query(Subject::Role(name.to_owned())).await {
             Err(error) if is_unsupported(&error) => return Ok(None),
@@ -168,7 +168,7 @@ impl Identities<'_> {
         }
     }
 
-    /// There a group exists only by its members and inline policies.
+    /// Derives the groups from the listings of an older OM, where a group exists only through its members and inline policies.
     async fn groups_of_older_om(self) -> Result<Vec<Group>, ClientError> {
         let mut groups: BTreeMap<String, Group> = BTreeMap::new();
         for group in self.0.all_s3_identities(true).await? {
@@ -209,14 +209,14 @@ impl Identities<'_> {
         self.change(Action::Detach(Attachment::new(policy, holder))).await
     }
 
-    /// Stops all keys, sessions and logins of a user, or lets them work again.
+    /// Disables or enables a user, with all their keys, sessions and logins.
     pub async fn set_disabled(self, user: &str, is_disabled: bool) -> Result<(), ClientError> {
         let (name, is_disabled) = (user.to_owned(), Some(is_disabled));
         self.change(Action::UpdateUser(UserChange { name, is_disabled, ..UserChange::default() }))
             .await
     }
 
-    /// Ends a user's temporary credentials for good. The access keys stay.
+    /// Permanently invalidates a user's temporary credentials. The access keys stay valid.
     pub async fn end_sessions(self, user: &str) -> Result<(), ClientError> {
         let name = user.to_owned();
         self.change(Action::UpdateUser(UserChange {
@@ -229,7 +229,7 @@ impl Identities<'_> {
 
     /// Removes a group with its memberships and policies.
     pub async fn remove_group(self, name: &str) -> Result<(), ClientError> {
-        // A group that has only members would be gone with the last of them.
+        // A group that exists only through its members would disappear with the last of them, and its deletion would fail. So it is created explicitly first.
         if let Some(group) = self.group(name).await?.filter(|it| !it.members.is_empty()) {
             self.put(Action::CreateGroup(Group { name: group.name, ..Group::default() })).await?;
             for member in &group.members {
@@ -252,20 +252,20 @@ impl Identities<'_> {
 
     /// Removes a user with their keys, policies and groups, which a later user of this name must not inherit.
     ///
-    /// Returns the other Kerberos names of that user that still exist. The policies and groups bind those too, so the first takes them over.
+    /// Returns the user's other Kerberos names that still exist. The policies and groups apply to those names too, so the first of them takes them over.
     pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
         let short = |name: &str| self.0.standing_for(name).user().to_owned();
         let others = self.0.all_s3_identities(false).await?.into_iter().map(|it| it.name);
         let others: Vec<_> =
             others.filter(|name| name != user && short(name) == short(user)).collect();
-        if let Some(heir) = others.first() {
-            self.copy_policies(user, heir).await?;
+        if let Some(successor) = others.first() {
+            self.copy_policies(user, successor).await?;
         }
         self.remove_with_policies(user).await?;
         Ok(others)
     }
 
-    /// It is empty if the OM is too old to have one.
+    /// Returns a user's record, which is empty if the OM is too old to have one.
     async fn record(self, user: &str) -> Result<User, ClientError> {
         match self.user(user).await {
             Err(error) if is_unsupported(&error) => Ok(User::default()),
@@ -301,10 +301,10 @@ impl Identities<'_> {
 
     async fn remove_with_policies(self, user: &str) -> Result<(), ClientError> {
         match self.change(Action::DeleteUser(user.to_owned())).await {
-            // The separate requests need fewer rights if the user has no policies, and work on every OM.
+            // The separate requests below work on every OM, and need fewer permissions if the user has no policies.
             Err(error) if is_unsupported(&error) => {}
             Err(error) if error.status() == Some(Status::PermissionDenied) => {
-                // Those requests would leave such a user.
+                // The separate requests would not remove the stored administrator, or a user who exists without keys, so those cases fail.
                 let guards = self.0.guards().await?.guards.unwrap_or_default();
                 let is_kept = |it: User| it.outlives_keys() || it.path.len() > 1;
                 if guards.administrator == user || self.record(user).await.is_ok_and(is_kept) {

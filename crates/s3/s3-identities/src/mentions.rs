@@ -1,5 +1,5 @@
-//! Finds the buckets that name a user as their owner or in their policy. That stays when the user is removed, and would apply to a new
-//! user of that name.
+//! Finds the buckets that name a user as their owner or in their policy.
+//! These references remain when the user is removed, and would apply to a new user of that name.
 
 use ozone_client::ClientError;
 use s3_authz::POLICY;

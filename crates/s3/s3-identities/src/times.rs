@@ -1,4 +1,4 @@
-//! Times as people write them.
+//! Parses and formats the times and durations in commands and manifests.
 
 use chrono::{DateTime, NaiveDate, SecondsFormat};
 
@@ -19,7 +19,7 @@ pub fn seconds(text: &str) -> Option<u64> {
 /// Parses the longest lifetime of a role's sessions.
 ///
 /// # Errors
-/// It is malformed or out of range.
+/// The duration is malformed or out of range.
 pub fn session_seconds(text: &str) -> Result<u32, String> {
     let seconds = seconds(text).or_else(|| text.parse().ok()).and_then(|it| u32::try_from(it).ok());
     let seconds = seconds
@@ -37,19 +37,19 @@ pub fn instant(text: &str) -> Option<u64> {
 /// Parses an [`instant`], or a lifetime that begins now.
 ///
 /// # Errors
-/// It is neither.
+/// The text is neither a time nor a lifetime.
 pub fn expiry(text: &str) -> Result<u64, String> {
     let from_now = |seconds: u64| now().checked_add(seconds.checked_mul(1000)?);
     let expiry = instant(text.trim()).or_else(|| from_now(seconds(text)?));
-    let expiry = expiry.filter(|it| {
-        DateTime::from_timestamp_millis(it.cast_signed()).is_some_and(|it| it.timestamp() > 0)
+    let expiry = expiry.filter(|millis| {
+        DateTime::from_timestamp_millis(millis.cast_signed()).is_some_and(|it| it.timestamp() > 0)
     });
     expiry.ok_or_else(|| {
         format!("an expiry must be such as 90d, 2030-01-31 or 2030-01-31T12:00:00Z, got {text}")
     })
 }
 
-/// In milliseconds since 1970.
+/// Returns the current time in milliseconds since 1970.
 pub fn now() -> u64 {
     chrono::Utc::now().timestamp_millis().cast_unsigned()
 }

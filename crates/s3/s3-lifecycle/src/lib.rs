@@ -307,12 +307,15 @@ mod tests {
         let sized = |size| Object { size, ..named("a") };
         let any_size = rules(&[Rule { larger_than: Some(0), ..rule.clone() }]);
         assert_eq!(any_size.transition(sized(1), 5), Some(DAY));
-        let usual = rules(&[rule]);
-        assert_eq!(usual.transition(sized(TRANSITION_BYTES_MIN - 1), 5), None);
+        let unfiltered = rules(&[rule]);
+        assert_eq!(unfiltered.transition(sized(TRANSITION_BYTES_MIN - 1), 5), None);
         let large = sized(TRANSITION_BYTES_MIN);
-        assert_eq!((usual.transition(large, 5), usual.expiry(large, 5)), (Some(DAY), None));
         assert_eq!(
-            [0, 1].map(|newer| usual.version_transition(large, 5, newer)),
+            (unfiltered.transition(large, 5), unfiltered.expiry(large, 5)),
+            (Some(DAY), None)
+        );
+        assert_eq!(
+            [0, 1].map(|newer| unfiltered.version_transition(large, 5, newer)),
             [None, Some(3 * DAY)]
         );
     }

@@ -1,4 +1,4 @@
-//! The spellings of IAM's ARNs. Those of this cluster have no account, but clients and brought policies write one.
+//! Normalizes the ARNs of IAM and STS. The ARNs of this cluster have no account, but clients and policies from elsewhere include one.
 
 use crate::{AccessRequest, keys, roles};
 
@@ -21,7 +21,7 @@ fn split(arn: &str) -> Option<(&str, &str, &str)> {
     }
 }
 
-/// A `Resource` without its account. `aws` is that of the built-in policies.
+/// Removes the account from an IAM ARN in a `Resource`. The account `aws` is kept, because it identifies the built-in policies.
 pub(crate) fn resource(arn: String) -> String {
     match split(&arn) {
         Some(("iam", account, resource))
@@ -34,8 +34,8 @@ pub(crate) fn resource(arn: String) -> String {
     }
 }
 
-/// A value for `aws:PrincipalArn`, as requests spell it. An AWS account may be another organization's, so it is ignored only if a match `restricts`
-/// the caller.
+/// Normalizes a policy's value for `aws:PrincipalArn` to the spelling that requests have.
+/// An AWS account may belong to another organization, so it is removed only if a match `restricts` the caller.
 pub(crate) fn principal(arn: String, restricts: bool) -> String {
     let Some((service, account, resource)) = split(&arn) else { return arn };
     let is_ignored = match is_aws_account(account) {
@@ -46,15 +46,15 @@ pub(crate) fn principal(arn: String, restricts: bool) -> String {
     if is_ignored {
         format!("arn:aws:{service}:::{resource}")
     } else if resource == "root" && is_user {
-        // `GetCallerIdentity` returns this for the key of a user's own name.
+        // `GetCallerIdentity` returns `arn:aws:iam::USER:root` for the access key whose id is the user's name.
         format!("{USER}{account}")
     } else {
         arn
     }
 }
 
-/// The caller's ARNs beside `aws:PrincipalArn`. A user's ARN has always matched without its path. A role's does so, and its session's,
-/// only if that `restricts` it.
+/// Returns the other ARNs that match the caller, in addition to the value of `aws:PrincipalArn`.
+/// A user also matches by the ARN without its path. A role matches by the ARN without its path, and by that of its session, only if a match `restricts` it.
 pub(crate) fn aliases(question: &AccessRequest<'_>, restricts: bool) -> Vec<String> {
     let Some(session) = question.context.get(keys::ROLE_SESSION).and_then(|it| it.first()) else {
         return question.caller.iter().map(|name| format!("{USER}{name}")).collect();

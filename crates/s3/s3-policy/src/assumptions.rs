@@ -7,7 +7,7 @@ use crate::statement::Statement;
 use crate::{AccessRequest, Context, Policy, UNKNOWN, fits};
 
 impl Policy {
-    /// The policy as it applies if every condition on an unknown key turns out in the caller's favour, or else against them.
+    /// Returns the policy as it applies if every condition on an unknown key turns out in the caller's favour (`is_favourable`), or against the caller.
     #[must_use]
     pub fn assuming(&self, is_unknown: &dyn Fn(&str) -> bool, is_favourable: bool) -> Self {
         self.retained(|statement| statement.assume(is_unknown, is_favourable))
@@ -46,7 +46,7 @@ impl Policy {
                         .nth(question.resource.chars().count())
                         .map(|(at, _)| &text[at..]),
                 };
-                // What follows a wildcard may be in the request's resource already, or not.
+                // The text after a wildcard may already be part of the request's resource, so every suffix of the pattern is tried.
                 let rests = rest
                     .into_iter()
                     .flat_map(|rest| rest.char_indices().map(move |(at, _)| &rest[at..]));
@@ -79,7 +79,7 @@ impl Statement {
         true
     }
 
-    /// The statement as it applies to a request. What cannot be evaluated counts against the caller, so an Allow can become `None`.
+    /// Returns the statement as it applies to a request. Whatever cannot be evaluated counts against the caller, so an Allow can become `None`.
     pub(crate) fn at_worst<'a>(&'a self, context: &'a Context) -> Option<Cow<'a, Self>> {
         let excess: Vec<_> = self.patterns().flat_map(|it| it.excess_lists(context)).collect();
         let is_unknown = |key: &str| excess.contains(&key) || is_withheld(key, context);

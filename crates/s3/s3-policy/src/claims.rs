@@ -2,9 +2,9 @@
 
 use crate::keys::{Context, UNKNOWN};
 
-/// Stands for the provider of the session in the key of a claim.
+/// The issuer in a condition key that stands for whichever provider has issued the session's token.
 const ANY_ISSUER: &str = "jwt";
-/// The claims of a token that its session keeps. A trust policy can use all.
+/// The claims of a token that its session keeps. Only a trust policy can also use the other claims.
 pub const SESSION_CLAIMS: [&str; 20] = [
     "aud",
     "azp",
@@ -28,7 +28,7 @@ pub const SESSION_CLAIMS: [&str; 20] = [
     "upn",
 ];
 
-/// The claim of a key such as `example.com/realm:sub`, as far as the key shows it without its provider; `None` for another key.
+/// Returns the claim in a key such as `example.com/realm:sub`, as far as that is possible without knowing the provider. Returns `None` for any other key.
 pub(crate) fn claim_in(key: &str) -> Option<&str> {
     if ["aws:", "s3:", "sts:", "iam:", "kms:", "ldap:"].iter().any(|it| key.starts_with(it)) {
         return None;
@@ -44,7 +44,7 @@ pub(crate) fn claim_in(key: &str) -> Option<&str> {
     (is_issuer && !rest.starts_with("//")).then_some(kept.unwrap_or(rest))
 }
 
-/// The prefixes of the keys for a provider's claims. Its final slash is optional, because only some issuers have one.
+/// Returns the prefixes of the condition keys for a provider's claims. The issuer's final slash is optional, because only some issuers have one.
 fn prefixes(provider: &str) -> [String; 3] {
     let issuer = provider.trim_end_matches('/').to_lowercase();
     [format!("{issuer}:"), format!("{issuer}/:"), format!("{ANY_ISSUER}:")]
@@ -56,7 +56,7 @@ pub(crate) fn claim_of<'a>(provider: &str, key: &'a str) -> Option<&'a str> {
     prefixes(provider).iter().find_map(|prefix| key.strip_prefix(prefix.as_str()))
 }
 
-/// Whether a key is that of a claim of one provider, rather than of any.
+/// Whether a condition key names a claim of one particular provider, unlike `jwt:CLAIM`.
 pub(crate) fn has_issuer(key: &str) -> bool {
     claim_in(key).is_some() && key.split(':').next() != Some(ANY_ISSUER)
 }

@@ -243,8 +243,9 @@ impl Condition {
             true => arns::aliases(question, self.restricts),
             false => Vec::new(),
         };
-        let is_listed =
-            |it: &String| self.values.iter().any(|value| self.matches(it, value, question));
+        let is_listed = |actual_value: &String| {
+            self.values.iter().any(|value| self.matches(actual_value, value, question))
+        };
         let satisfies =
             |it: &String| (is_listed(it) || aliases.iter().any(is_listed)) != self.negated;
         match self.quantifier {

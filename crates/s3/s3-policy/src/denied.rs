@@ -12,9 +12,9 @@ use crate::{INVALID_CONDITION_KEY, INVALID_PRINCIPAL, Policy, PolicyKind, roles}
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Denied {
-    /// The users among their principals.
+    /// The users among the principals of the Deny statements.
     pub users: BTreeSet<String>,
-    /// The roles among their principals.
+    /// The roles among the principals of the Deny statements.
     pub roles: BTreeSet<String>,
     providers: BTreeSet<String>,
     /// The keys of claims that name an issuer.
@@ -23,7 +23,7 @@ pub struct Denied {
 }
 
 impl Denied {
-    /// It is empty for a policy that cannot be loaded.
+    /// Collects the names in a policy. The result is empty if the policy cannot be loaded.
     pub fn by(text: &str, kind: PolicyKind<'_>) -> Self {
         let statements = match kind {
             PolicyKind::Trust => TrustPolicy::read(text).map(|it| it.statements),
@@ -47,7 +47,7 @@ impl Denied {
         denied
     }
 
-    /// Leaves out what the former policy has named too, so that a removed user does not block other changes.
+    /// Removes the names that the `former` policy has too, so that a user who has been deleted since does not block other changes of the policy.
     #[must_use]
     pub fn beyond(self, former: &Self) -> Self {
         Self {
@@ -67,7 +67,7 @@ impl Denied {
     /// Checks the providers and the claims against the names of the `registered` providers.
     ///
     /// # Errors
-    /// One of them belongs to none.
+    /// A provider is not registered, or a condition key is not a claim of a registered provider that this kind of policy can use.
     pub fn check_providers(&self, registered: &[String]) -> Result<(), String> {
         if let Some(name) = self.providers.iter().find(|name| !registered.contains(name)) {
             return Err(format!("{INVALID_PRINCIPAL} provider {name} does not exist"));

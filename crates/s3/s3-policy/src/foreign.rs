@@ -15,7 +15,7 @@ const SERVICES: [&str; 10] = [
     "s3vectors",
     "sts",
 ];
-/// MinIO's names for requests that have another action here. So a Deny of them would not apply.
+/// MinIO's actions for requests that Ozonide authorizes with another action. A Deny of them would never apply.
 const RENAMED: [&str; 2] = ["s3:deletebucketcors", "s3:headbucket"];
 /// The prefix of MinIO's administrative actions, which have no resource.
 pub(crate) const ADMIN: &str = "admin:";
@@ -64,7 +64,7 @@ pub(crate) fn needs_no_resource(action: &str) -> bool {
     [ADMIN, "kms:", "sts:"].iter().any(|service| action.starts_with(service))
 }
 
-/// What a Deny of this action denies: the counterparts of MinIO's administrative actions, and otherwise the action itself.
+/// Returns the actions that a Deny of `action` denies: the counterparts of MinIO's administrative actions, and otherwise the action itself.
 pub(crate) fn denied_by(action: &str) -> Vec<&str> {
     let Some(pattern) = action.strip_prefix(ADMIN) else { return vec![action] };
     let named = COUNTERPARTS.iter().filter(|(name, _)| fits(pattern, name));

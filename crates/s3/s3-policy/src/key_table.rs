@@ -8,7 +8,7 @@ use self::Values::{
 };
 use crate::claims;
 
-/// The kind of policy that a condition key, variable or principal stands in.
+/// The kind of policy in which a condition key, variable or principal appears.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
     Bucket,
@@ -33,7 +33,7 @@ pub(crate) enum Caller {
 impl Place {
     pub const ALL: [Self; 4] = [Self::Bucket, Self::User, Self::Role, Self::Trust];
 
-    /// Those whose requests such a policy is evaluated for.
+    /// The callers for whose requests this kind of policy is evaluated.
     pub fn callers(self) -> &'static [Caller] {
         match self {
             Self::Bucket => &[Caller::Anonymous, Caller::User, Caller::Role],
@@ -76,11 +76,11 @@ pub(crate) struct Key {
     /// A final `*` stands for the name of a tag or the rest of a header's name.
     pub name: &'static str,
     pub values: Values,
-    /// The policies that may contain it.
+    /// The kinds of policy that may contain the key.
     pub places: &'static [Place],
-    /// Those whose requests can have it.
+    /// The callers whose requests can have the key.
     pub callers: &'static [Caller],
-    /// Patterns of the actions whose requests can have it; all if there are none.
+    /// Patterns of the actions whose requests can have the key. An empty list stands for all actions.
     pub actions: &'static [&'static str],
     pub is_variable: bool,
 }
@@ -156,7 +156,7 @@ const CANNED_ACLS: Values = OneOf(&[
 const DIRECTIVES: Values = OneOf(&["COPY", "REPLACE"]);
 const OWNERSHIPS: Values = OneOf(&["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]);
 
-/// All condition keys but the claims.
+/// All condition keys except those of a token's claims.
 pub(crate) const KEYS: &[Key] = &[
     global("aws:username", Text).of(&[Caller::User]).variable(),
     global("aws:userid", Text).of(SIGNERS).variable(),
@@ -186,7 +186,7 @@ pub(crate) const KEYS: &[Key] = &[
     s3("s3:signatureversion", OneOf(&["AWS", "AWS4-HMAC-SHA256"]), ANY).of(SIGNERS),
     s3("s3:if-match", Text, ANY),
     s3("s3:if-none-match", Text, ANY),
-    // A bucket that is being created has no policy.
+    // The key is not allowed in bucket policies, because a bucket that is being created has no policy.
     Key {
         places: &[Place::User, Place::Role],
         ..s3("s3:LocationConstraint", Text, &["s3:createbucket"])
@@ -230,13 +230,13 @@ pub(crate) const KEYS: &[Key] = &[
     s3("s3:x-amz-website-redirect-location", Text, WRITES),
 ];
 
-/// Each of the [`claims::SESSION_CLAIMS`].
+/// The row for each of the [`claims::SESSION_CLAIMS`].
 pub(crate) const SESSION_CLAIM: Key =
     global("ISSUER:CLAIM", Text).of(&[Caller::Role, Caller::Token]).variable();
-/// Each other claim.
+/// The row for every other claim, which only a trust policy can use.
 pub(crate) const TOKEN_CLAIM: Key = of_trust("ISSUER:CLAIM").of(&[Caller::Token]).variable();
 
-/// The row of a key in such a policy. `key` must be normalized by [`crate::condition_key`].
+/// Returns the row of a key if this kind of policy may contain it. `key` must be normalized by [`crate::condition_key`].
 pub(crate) fn find(key: &str, place: Place) -> Option<&'static Key> {
     let is_allowed = |row: &&Key| row.places.contains(&place);
     match claims::claim_in(key) {
@@ -254,7 +254,7 @@ pub(crate) fn is_supported(key: &str) -> bool {
         || Place::ALL.iter().any(|place| find(key, *place).is_some())
 }
 
-/// Whether this key can be a variable in such a policy.
+/// Whether a key can be used as a variable in this kind of policy, or in any kind if `place` is `None`.
 pub(crate) fn is_variable(key: &str, place: Option<Place>) -> bool {
     let places = place.as_ref().map_or(&Place::ALL[..], std::slice::from_ref);
     places.iter().any(|place| find(key, *place).is_some_and(|row| row.is_variable))

@@ -12,15 +12,15 @@ use crate::key_table::{Caller, principal_type};
 pub(crate) const EXISTING_TAG: &str = "s3:existingobjecttag/";
 /// The prefix of the condition keys for the tags that a new session gets.
 pub(crate) const SESSION_TAG: &str = "aws:requesttag/";
-/// The keys of a session's tags.
+/// The condition key that lists the tag keys of a session.
 pub(crate) const TAG_KEYS: &str = "aws:tagkeys";
 /// The prefix of the condition keys for the tags of an existing object, or else of the bucket.
 pub(crate) const OBJECT_OR_BUCKET_TAG: &str = "s3:resourcetag/";
 pub(crate) const PRINCIPAL_ARN: &str = "aws:principalarn";
 /// The key under which the context of a role's request has its [`crate::roles::session_principal`]. No policy can name it.
 pub const ROLE_SESSION: &str = "ozonide:session";
-/// The key under which a context has patterns of the keys that the request has, but whose values are unknown. A Deny that depends on
-/// one of them applies, and an Allow does not. No policy can name it.
+/// The entry of a context that lists patterns of the keys that the request has, but whose values are unknown.
+/// A Deny that depends on such a key applies, and an Allow does not. No policy can name this entry.
 pub const UNKNOWN: &str = "ozonide:unknown";
 /// The values of `s3:TlsVersion` without and with TLS. The gateway accepts nothing below TLS 1.2, and does not see whether a
 /// connection has a later version.
@@ -61,7 +61,7 @@ pub fn context(caller: Option<&str>, now_ms: i64) -> Context {
     facts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), vec![value?]))).collect()
 }
 
-/// Adds the path of a user that IAM has created to their `aws:PrincipalArn`. It is empty, or begins and ends with a slash.
+/// Inserts a user's IAM path into their `aws:PrincipalArn`. `path` is empty, or begins and ends with a slash.
 pub fn set_user_path(context: &mut Context, path: &str) {
     for arn in context.get_mut(PRINCIPAL_ARN).into_iter().flatten() {
         if arn.starts_with(arns::USER) {

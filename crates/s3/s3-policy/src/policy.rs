@@ -124,7 +124,7 @@ impl Policy {
     /// The statements of a bucket policy that name this [`crate::roles::session_principal`].
     #[must_use]
     pub fn for_session(&self, session: &str) -> Self {
-        self.retained(|it| matches!(&it.principals, Principals::These(names) if names.iter().any(|name| name == session)))
+        self.retained(|statement| matches!(&statement.principals, Principals::These(names) if names.iter().any(|name| name == session)))
     }
 
     /// Whether a Deny applies whose `Action` spells out the service of the request, such as `sts:`.
@@ -239,8 +239,9 @@ impl Policy {
     /// Whether Block Public Access counts the policy as public: it allows access that is not
     /// limited to fixed users or networks.
     pub fn is_public(&self) -> bool {
-        let is_public = |it: &Statement| {
-            it.allows_any_principal() && !it.conditions.iter().any(Condition::restricts_callers)
+        let is_public = |statement: &Statement| {
+            statement.allows_any_principal()
+                && !statement.conditions.iter().any(Condition::restricts_callers)
         };
         self.was_public.unwrap_or_else(|| self.statements.iter().any(is_public))
     }

@@ -9,12 +9,12 @@ use crate::{AccessRequest, INVALID_PRINCIPAL, arns, keys, roles};
 
 const IAM_ARN: &str = "arn:aws:iam::";
 
-/// A way to write a principal. Like each condition key, it has a request in `tests/s3/test_denies.py`.
+/// A way to write a principal. Like each condition key, each form is covered by a request in `tests/s3/test_denies.py`.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Form {
     pub spelling: &'static str,
     pub places: &'static [Place],
-    /// Those whom it can name.
+    /// The callers that this form can name.
     pub callers: &'static [Caller],
 }
 
@@ -35,7 +35,7 @@ const ROLE: Form = form("arn:aws:iam:::role/PATH/ROLE", &[Caller::Role]);
 const SESSION: Form = form("arn:aws:sts:::assumed-role/ROLE/SESSION", &[Caller::Role]);
 const ACCOUNT: Form = of_trust("arn:aws:iam:::root", &[Caller::User, Caller::Role]);
 const PROVIDER: Form = of_trust("arn:aws:iam:::oidc-provider/ISSUER", &[Caller::Token]);
-/// AWS has these providers built in, so its policies name them without an ARN.
+/// AWS has Google and Cognito built in as providers, so policies from AWS name them without an ARN.
 const GOOGLE: Form = of_trust("accounts.google.com", &[Caller::Token]);
 const COGNITO: Form = of_trust("cognito-identity.amazonaws.com", &[Caller::Token]);
 
@@ -116,7 +116,7 @@ pub(crate) fn parse(kind: &str, principal: &str, dialect: Dialect) -> Option<(Fo
     Some((form, name.to_owned()))
 }
 
-/// Returns those whom an entry can name in such a policy, or rejects it if that is no principal of this cluster.
+/// Returns the kinds of caller that an entry can name in this kind of policy. Fails if the entry is not a principal of this cluster.
 pub(crate) fn validate(kind: &str, principal: &str, place: Place) -> Result<Vec<Caller>, String> {
     let invalid = |reason: &str| {
         Err(format!(

@@ -6,7 +6,7 @@ use crate::principal::FORMS;
 
 const PAGE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/condition-keys.md");
-/// The page has its own text above this line.
+/// The line of the page below which everything is generated. The text above it is written by hand.
 const MARK: &str = "<!-- OZONIDE_WRITE=1 cargo test -p s3-policy reference writes the rest. -->\n";
 
 fn quoted<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
@@ -16,7 +16,8 @@ fn quoted<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
 /// The cells "Policies" and "Callers".
 fn scope(places: &[Place], callers: &[Caller]) -> String {
     let is_evaluated = |caller: &&Caller| places.iter().any(|it| it.callers().contains(caller));
-    let places = places.iter().filter(|it| it.callers().iter().any(|it| callers.contains(it)));
+    let places =
+        places.iter().filter(|place| place.callers().iter().any(|it| callers.contains(it)));
     let places: Vec<_> = places.map(|it| format!("{it:?}")).collect();
     let callers: Vec<_> = callers.iter().filter(is_evaluated).map(|it| format!("{it:?}")).collect();
     format!("{} | {}", places.join(", "), callers.join(", ")).to_lowercase()

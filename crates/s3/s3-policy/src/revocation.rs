@@ -1,4 +1,4 @@
-//! Recognizes a change of a bucket policy that only revokes, which must work even if the rest would not be accepted today.
+//! Recognizes a change of a bucket policy that only revokes access. Such a change must be accepted even if the rest of the policy fails validation.
 
 use crate::Policy;
 use crate::dialect::document;
@@ -23,7 +23,7 @@ fn only_removes(new: &[Statement], old: &[Statement]) -> bool {
 
 /// The text to store, if `text` is the `stored` bucket policy without some Allow statements or some of their principals.
 pub fn as_revocation(text: &str, stored: &str) -> Option<String> {
-    // The rest of the policy keeps its meaning only in its dialect.
+    // The stored policy's dialect mark is kept, because the remaining statements could mean something else in another dialect.
     let text = document(text).to_owned() + &stored[document(stored).len()..];
     let (new, old) = (Policy::read(&text, false).ok()?, Policy::read(stored, false).ok()?);
     let [new_legacy, old_legacy] =

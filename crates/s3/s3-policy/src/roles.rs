@@ -1,7 +1,7 @@
-//! The names of roles and OpenID Connect providers, and their ARNs. These have no account; one in an ARN is ignored.
+//! The names of roles and OpenID Connect providers, and their ARNs. These ARNs have no account, and an account in a given ARN is ignored.
 
-/// A role acts, and owns what it writes, under its name with this prefix. No user can be created with it, and `auth_to_local` finds
-/// no Kerberos principal in it.
+/// The prefix of the name under which a role acts and owns what it writes.
+/// No user can be created with this prefix, and `auth_to_local` does not parse it as a Kerberos principal.
 pub const PREFIX: &str = "role~";
 pub(crate) const ARN: &str = "arn:aws:iam:::role/";
 /// What precedes the name of a provider in its ARN.
@@ -17,7 +17,7 @@ pub fn session_principal(role: &str, session: &str) -> String {
     format!("{PREFIX}{role}/{session}")
 }
 
-/// `path` begins and ends with a slash.
+/// The ARN of a role. `path` begins and ends with a slash.
 pub fn arn(path: &str, role: &str) -> String {
     format!("arn:aws:iam:::role{path}{role}")
 }
@@ -37,7 +37,7 @@ fn role_of(resource: &str) -> Option<&str> {
     resource.strip_prefix("role/")?.rsplit('/').next().filter(|name| !name.is_empty())
 }
 
-/// The role that a client asks for. Unlike an ARN in a policy, its ARN can have any partition and region.
+/// Returns the name of the role whose ARN a client has requested. Unlike an ARN in a policy, this one can have any partition and region.
 pub fn requested_in(arn: &str) -> Option<&str> {
     role_of(arn.trim().strip_prefix("arn:")?.splitn(5, ':').nth(4)?)
 }

@@ -11,10 +11,10 @@ use crate::claims;
 use crate::condition::Condition;
 use crate::statement::Statement;
 
-/// What ends a segment of a claim. GitHub appends an id to a name with `@`.
+/// The characters that end a segment of a claim. GitHub appends an id to a name with `@`.
 const SEPARATORS: [char; 3] = [':', '/', '@'];
 
-/// Where a claim has the customer.
+/// The part of a claim's value that identifies the customer.
 #[derive(Clone, Copy)]
 enum Position {
     Whole,
@@ -26,7 +26,7 @@ enum Position {
     Domain,
 }
 
-/// Claims or whole condition keys, the usual one first.
+/// The claims or whole condition keys that identify a provider's customer, with the most common one first.
 type CustomerKeys = &'static [(&'static str, Position)];
 
 const GITHUB_LABELS: &[&str] = &[
@@ -59,7 +59,7 @@ fn customer_keys(provider: &str) -> Option<CustomerKeys> {
             ("actor_id", Whole),
         ],
         "oidc-configuration.audit-log.githubusercontent.com" => &[("sub", Whole)],
-        // The issuer serves both pipelines and people who log in.
+        // GitLab issues tokens both to pipelines and to people who log in.
         "gitlab.com" => &[
             ("sub", Segment(1)),
             ("namespace_id", Whole),
@@ -94,7 +94,7 @@ fn customer_keys(provider: &str) -> Option<CustomerKeys> {
         | "scalr.io"
         | "studio.datachain.ai/api"
         | "tokens.cloud.shisho.dev" => &[("sub", Segment(1))],
-        // These are IBM Turbonomic's. Other paths of the same hosts belong to private clusters.
+        // These issuers belong to IBM Turbonomic. Other paths on the same hosts belong to private clusters.
         "oidc.op1.openshiftapps.com/2c51blsaqa9gkjt0o9rt11mle8mmropu"
         | "oidc.op1.openshiftapps.com/2f785sojlpb85i7402pk3qogugim5nfb"
         | "rh-oidc.s3.us-east-1.amazonaws.com/22ejnvnnturfmt6km08idd0nt4hekbn7"
@@ -126,7 +126,7 @@ fn first_open(pattern: &str) -> Option<usize> {
 }
 
 impl Position {
-    /// Whether all that matches `pattern` has the same customer. A wildcard also matches separators, so text after one proves nothing.
+    /// Whether all values that match `pattern` have the same customer. A wildcard also matches separators, so text after a wildcard proves nothing.
     fn is_fixed_in(self, pattern: &str) -> bool {
         let open = first_open(pattern);
         let mut fixed: Vec<_> =
@@ -152,7 +152,7 @@ pub(crate) struct SharedProvider<'a> {
 }
 
 impl<'a> SharedProvider<'a> {
-    /// `None` for a provider that is taken to serve one organization.
+    /// Returns `None` for a provider that is not in the table, and is therefore assumed to serve a single organization.
     pub fn named(name: &'a str) -> Option<Self> {
         Some(Self { name, keys: customer_keys(name)? })
     }
@@ -171,7 +171,7 @@ impl<'a> SharedProvider<'a> {
             && condition.values.iter().all(|value| position.is_fixed_in(value.source()))
     }
 
-    /// What is wrong with a statement that names no customer.
+    /// Returns the error message for a statement that names no customer.
     pub fn mistake(&self) -> String {
         let keys: Vec<_> = self.keys.iter().map(|(key, _)| *key).collect();
         format!(

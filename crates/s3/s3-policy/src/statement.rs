@@ -90,7 +90,9 @@ fn read_resources(
     dialect: Dialect,
 ) -> Result<Patterns, String> {
     let are_all = |test: fn(&str) -> bool| {
-        actions.is_some_and(|it| !it.all_but && it.patterns.iter().all(|it| test(it.source())))
+        actions.is_some_and(|element| {
+            !element.all_but && element.patterns.iter().all(|it| test(it.source()))
+        })
     };
     let is_given = statement.contains_key("Resource") || statement.contains_key("NotResource");
     if are_all(|it| it.starts_with(foreign::ADMIN))

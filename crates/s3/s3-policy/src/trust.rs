@@ -9,11 +9,11 @@ use crate::shared_providers::SharedProvider;
 use crate::statement::{Statement, strings};
 use crate::{AccessRequest, Context, INVALID_PRINCIPAL, Verdict, roles};
 
-/// A user or a role assumes a role.
+/// The action with which a user or a role assumes a role.
 pub const ASSUME_ROLE: &str = "sts:AssumeRole";
-/// The bearer of an OpenID Connect token assumes a role.
+/// The action with which the bearer of an OpenID Connect token assumes a role.
 pub const ASSUME_ROLE_WITH_WEB_IDENTITY: &str = "sts:AssumeRoleWithWebIdentity";
-/// The session gets tags.
+/// The action that is also required if the new session gets tags.
 pub const TAG_SESSION: &str = "sts:TagSession";
 /// The principal `arn:aws:iam:::root`, which leaves the decision to the caller's own policies.
 const ACCOUNT: &str = "";
@@ -26,7 +26,7 @@ pub enum Applicant<'a> {
     Principal {
         /// The short name of the user, or the [`roles::principal`].
         name: &'a str,
-        /// Whether its own policies allow the action on this role.
+        /// Whether the caller's own policies allow the action on this role.
         is_allowed: bool,
     },
     /// The bearer of a verified token of this provider.
@@ -69,7 +69,7 @@ impl TrustPolicy {
     /// Loads a stored trust policy. One that is being set goes through [`crate::validate_trust_policy`] first.
     ///
     /// # Errors
-    /// It is malformed.
+    /// The policy is malformed.
     pub fn read(text: &str) -> Result<Self, String> {
         let document = parse_json(text)?;
         let statements = statements_of(&document)?.iter().map(read_statement);
@@ -85,7 +85,8 @@ impl TrustPolicy {
 
     /// Evaluates one of the three actions. `*` and the account stand for users and roles; a provider must be named.
     ///
-    /// An Allow that names no customer of a shared provider admits none of its tokens. Earlier releases have stored such statements.
+    /// An Allow that names no customer of a shared provider admits none of its tokens.
+    /// Validation rejects such a statement, but earlier releases may have stored it.
     pub fn evaluate(&self, applicant: Applicant<'_>, action: &str, context: &Context) -> Verdict {
         let name = match applicant {
             Applicant::Principal { name, .. } => name.to_owned(),
@@ -109,9 +110,9 @@ impl TrustPolicy {
                 }
                 (principals, _) => principals.include(&question),
             };
-            let admits_strangers = statement.allows
+            let admits_other_customers = statement.allows
                 && shared.as_ref().is_some_and(|it| !it.is_customer_named_by(statement));
-            is_named && !admits_strangers && statement.matches_action(&question)
+            is_named && !admits_other_customers && statement.matches_action(&question)
         };
         let statements = self.statements.iter().filter_map(|it| it.at_worst(context));
         statements

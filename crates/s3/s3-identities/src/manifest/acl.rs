@@ -7,18 +7,18 @@ use serde_json::{Value, json};
 use super::settings::{OWNER_ENFORCED, write_element};
 use super::{Properties, Setting};
 
-/// The canned ACL that grants nothing, which is the same as none.
+/// The canned ACL that grants nothing, which is the same as having no ACL.
 pub(super) const PRIVATE: &str = "private";
 const ALL_USERS: &str = "AllUsers";
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Grantee {
     User(String),
-    /// The last part of its URI.
+    /// A predefined group, named by the last part of its URI.
     Group(String),
 }
 
-/// Each grantee with a permission, apart from the owner of a canned ACL.
+/// Returns the grants of a bucket's ACL as pairs of grantee and permission. The owner's grant in a canned ACL is omitted.
 pub(super) fn grants(properties: &Properties) -> BTreeSet<(Grantee, String)> {
     let value = Setting::Acl.stored_in(properties).unwrap_or_default();
     let canned: &[(&str, &str)] = match value.as_str() {
@@ -45,7 +45,7 @@ pub(super) fn are_disabled(properties: &Properties, is_single_account: bool) -> 
     Setting::Ownership.stored_in(properties).map_or(is_single_account, |it| it == OWNER_ENFORCED)
 }
 
-/// The grant with only the field of its grantee that counts, and the type that XML wants for it.
+/// Returns a grant whose grantee has only its identifying field, `URI` or `ID`, and the `xsi:type` of that grantee in XML.
 fn reduced(grant: &Value) -> Option<(Value, &'static str)> {
     let grantee = grant.get("Grantee")?;
     let (field, kind) =
@@ -76,7 +76,7 @@ pub(super) fn to_xml(value: &Value) -> Result<String, String> {
     ))
 }
 
-/// The value for the content of an `AccessControlPolicy`.
+/// Converts the content of an `AccessControlPolicy` element to its value in a manifest.
 pub(super) fn value_of(content: &Value) -> Value {
     let grants = content["AccessControlList"]["Grants"].as_array().into_iter().flatten();
     let grants: Vec<_> = grants.filter_map(|grant| Some(reduced(grant)?.0)).collect();

@@ -1,8 +1,13 @@
-//! The one comparison of two states: what differs in either direction, what that widens, and in which order it is changed.
+//! Compares two states: finds what differs, whether each change widens or narrows access, and the order in which the changes are safe.
 //!
-//! No moment allows a request that neither state allows. What is no longer allowed goes before anything new is allowed, and
-//! credentials come last. A change can drop a Deny and an Allow at once, as leaving a group does, so every Deny of both states is
-//! first put into a fence, which is lifted at the end. A run that is interrupted leaves its fences until the next one.
+//! ```text
+//!  Declare ─► Fence ─► Revoke ─► Replace ─► Grant ─► Lift ─► Admit
+//! ```
+//! The changes are separate requests, and at no time between them may a request be allowed that neither state allows.
+//! So access is revoked before any is granted, and credentials come last.
+//!
+//! One change can drop a Deny and an Allow at once, as leaving a group does. Therefore every Deny of both states is first copied into a temporary policy, the
+//! fence, which is removed at the end. An interrupted run leaves its fences in place until the next run.
 
 mod buckets;
 mod credentials;
@@ -23,24 +28,24 @@ use super::statements::{self, Effect};
 
 /// The inline policy of a user or role that holds its fence.
 pub(super) const FENCE: &str = "ozone-admin-apply-in-progress";
-/// A larger fence might not fit beside the other policies, so it denies everything instead.
+/// A larger fence might not fit beside the other policies, so it is replaced by one that denies everything.
 const FENCE_BYTES_MAX: usize = 8 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// Users, providers and roles that cannot act yet. A Deny can name only what exists.
+    /// Creates users, providers and roles that cannot act yet. This comes first because a Deny can name only what exists.
     Declare,
     Fence,
     Revoke,
-    /// Documents and owners, once only those refer to them who do so in both states.
+    /// Replaces documents and owners, at a time when only the holders that both states have in common refer to them.
     Replace,
     Grant,
     Lift,
-    /// Keys, trust, providers and links.
+    /// Lets callers in, once the permissions are final: access keys, trust policies, providers and links.
     Admit,
 }
 
-/// One request.
+/// One request to the OM.
 #[derive(Clone)]
 pub(super) enum Step {
     Guards {
@@ -48,7 +53,7 @@ pub(super) enum Step {
         single_account: Option<bool>,
     },
     Identity(Action),
-    /// Stores a key with a random secret that is not kept.
+    /// Makes a key unusable by storing it with a random secret that is then discarded.
     LockKey(identity::AccessKey),
     Inline(Holder, String, Option<String>),
     Member {
@@ -64,7 +69,7 @@ pub(super) enum Step {
     Properties(String, Properties),
 }
 
-/// One line of the output.
+/// A change as the user sees it: one line of the output.
 pub(super) struct Change {
     pub description: String,
     pub effect: Effect,
@@ -72,7 +77,7 @@ pub(super) struct Change {
 
 /// A request, and the change that it completes.
 pub(super) struct Scheduled {
-    /// Such as `user alice`.
+    /// What the request changes, such as `user alice`.
     pub subject: String,
     pub step: Step,
     pub completes: Option<Change>,
@@ -82,12 +87,12 @@ struct Comparison<'a> {
     old: &'a State,
     new: &'a State,
     now: u64,
-    /// Whether rights change that hold for all users: guards, or those in buckets.
+    /// Whether permissions change that concern all users: the guards, or those in buckets.
     affects_all: bool,
     /// Whether the roles change, which any user may be able to assume.
     affects_roles: bool,
     steps: Vec<(Stage, Scheduled)>,
-    /// Only needed if the changes both widen and narrow.
+    /// The requests for fences and other temporary restrictions. They are sent only if the changes both widen and narrow access.
     precautions: Vec<(Stage, Scheduled)>,
 }
 
@@ -109,7 +114,7 @@ pub(super) fn schedule(old: &State, new: &State, now: u64) -> Vec<Scheduled> {
     comparison.buckets();
     let affects_all = comparison.effects().any(|effect| !effect.is_none());
     comparison.affects_all = affects_all;
-    // Within a stage, what refers to a group or a named policy goes before it does.
+    // Within a stage, steps keep this order, so that the references to a group or a named policy are removed before it is.
     for (name, old, new) in pairs(&old.users, &new.users) {
         comparison.user(name, old.filter(|it| !it.is_revoked || Some(*it) != new), new);
     }
@@ -132,7 +137,7 @@ pub(super) fn schedule(old: &State, new: &State, now: u64) -> Vec<Scheduled> {
     precautions.into_iter().map(|(_, scheduled)| scheduled).collect()
 }
 
-/// Every name of either map, with both values.
+/// Returns every name in either map, with its old and its new value.
 fn pairs<'a, T>(
     old: &'a BTreeMap<String, T>,
     new: &'a BTreeMap<String, T>,
@@ -141,7 +146,7 @@ fn pairs<'a, T>(
     names.into_iter().map(|name| (name.as_str(), old.get(name), new.get(name)))
 }
 
-/// The roles of both states. A new one follows the new ones that its trust policy denies.
+/// Returns the roles of both states. A new role comes after the other new roles that its trust policy denies, because a Deny can name only what exists.
 fn roles_in_order<'a>(old: &'a State, new: &'a State) -> Vec<&'a str> {
     let mut ordered: Vec<_> = old.roles.keys().map(String::as_str).collect();
     let added = new.roles.iter().filter(|(name, _)| !old.roles.contains_key(*name));
@@ -160,7 +165,7 @@ fn roles_in_order<'a>(old: &'a State, new: &'a State) -> Vec<&'a str> {
     }
 }
 
-/// The members of only one set, and whether that is the new one.
+/// Returns the members that are in only one of the sets, each with whether that is the new set.
 fn differences<'a>(
     old: &'a BTreeSet<String>,
     new: &'a BTreeSet<String>,
@@ -181,12 +186,12 @@ fn stage_of<T>(old: Option<T>, new: Option<T>) -> Stage {
     }
 }
 
-/// The stage of a change in who can act: at once if it only narrows, and otherwise when the rights are final.
+/// Returns the stage for a change in who can act: early if it only narrows access, and otherwise after the permissions are final.
 fn admission_stage(effect: &Effect) -> Stage {
     if effect.widens() { Stage::Admit } else { Stage::Revoke }
 }
 
-/// A policy with every Deny of these documents, if they have any.
+/// Returns a policy with every Deny of these documents, or `None` if they have no Deny.
 fn fence_of(documents: &[&str], validate: fn(&str) -> Result<String, String>) -> Option<String> {
     let denials = Some(statements::denials(documents, &[])).filter(|it| !it.is_empty())?;
     let fence =
@@ -329,7 +334,7 @@ impl Comparison<'_> {
             );
         };
         if new.is_revoked {
-            // Removing a group removes its members.
+            // A revoked user has only memberships, and removing a group also removes those.
             return;
         }
         if old.is_none_or(|old| old.is_revoked) {
@@ -414,7 +419,7 @@ impl Comparison<'_> {
     fn group(&mut self, name: &str, old: Option<&Rights>, new: Option<&Rights>) {
         let (holder, none) = (Holder::group(name), Rights::default());
         let subject = &holder.to_string();
-        // On older OMs, a group ends with its last policy and member.
+        // On older OMs, a group is not deleted: it disappears with its last policy and member.
         let Some(new) = new.or((!self.old.has_group_rows).then_some(&none)) else {
             let step = Step::RemoveGroup(name.to_owned());
             return self.add(
@@ -425,7 +430,8 @@ impl Comparison<'_> {
                 step,
             );
         };
-        // A group without a row of its own ends with its last member and policy, and the next run would create it again.
+        // A group without a row of its own disappears with its last member and policy.
+        // An unused group gets a row, or the next run would have to create it again.
         let is_unused = |state: &State, rights: &Rights| {
             *rights == none && !state.users.values().any(|it| it.groups.contains(name))
         };
@@ -482,9 +488,9 @@ impl Comparison<'_> {
         let before: Vec<_> = self.old.documents(&old.rights).collect();
         let after: Vec<_> = self.new.documents(&new.rights).collect();
         let has_other_rights = before != after || old.rights != new.rights;
-        // Those who lose the role must not get its new rights, nor those who gain it the old ones.
-        let changes_hands = effect.widens() && effect.narrows;
-        if changes_hands && (has_other_rights || self.affects_all) {
+        // Callers who lose the role must never get its new permissions, and callers who gain it must never get the old ones.
+        let swaps_callers = effect.widens() && effect.narrows;
+        if swaps_callers && (has_other_rights || self.affects_all) {
             self.fence(&holder, Some(statements::denying_all()));
         } else if has_other_rights {
             self.fence(
@@ -507,7 +513,7 @@ impl Comparison<'_> {
                     .collect(),
                 ..RoleChange::default()
             };
-            let stage = if changes_hands { Stage::Replace } else { admission_stage(&effect) };
+            let stage = if swaps_callers { Stage::Replace } else { admission_stage(&effect) };
             self.add(
                 subject,
                 format!("update role {name}"),
@@ -559,7 +565,7 @@ impl Comparison<'_> {
                 (verb, Stage::Replace, Action::CreatePolicy(NamedPolicy::new(name, new)))
             }
         };
-        // Attaching and detaching have effects of their own. But a token's claim can name any policy.
+        // Attaching and detaching report their own effects, so creating or removing a policy has none, unless a token's claim can name it.
         let is_claimable = self
             .old
             .providers

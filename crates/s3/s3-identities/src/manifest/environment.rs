@@ -1,4 +1,4 @@
-//! The variables with which a container starts with a user, buckets and access control.
+//! The `OZONIDE_*` environment variables, which give a container a user, buckets and access control at its start.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ const BUCKETS: &str = "OZONIDE_BUCKETS";
 const APPLY: &str = "OZONIDE_APPLY";
 const SINGLE_ACCOUNT: &str = "OZONIDE_SINGLE_ACCOUNT";
 
-/// The process's environment, or another.
+/// A source of environment variables, by default those of this process.
 pub struct Environment<F = fn(&str) -> Option<String>>(pub F);
 
 impl Default for Environment {
@@ -28,7 +28,7 @@ fn place(variable: &str) -> Place {
 }
 
 impl<F: Fn(&str) -> Option<String>> Environment<F> {
-    /// Without the quotes and line ends that an env file leaves in a value.
+    /// Returns a non-empty variable, without the quotes and line ends that an env file leaves in its value.
     fn get(&self, name: &str) -> Option<String> {
         let value = (self.0)(name)?;
         let unquoted = ['"', '\'']
@@ -37,7 +37,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         Some(unquoted.unwrap_or(value.trim()).to_owned()).filter(|value| !value.is_empty())
     }
 
-    /// A variable, or the content of the file that it names with the suffix `_FILE`.
+    /// Returns the variable `name`, or the content of the file that the variable `name` with the suffix `_FILE` points to.
     fn get_or_read(&self, name: &str) -> Result<Option<String>, ManifestError> {
         let of_file = format!("{name}_FILE");
         match (self.get(name), self.get(&of_file)) {

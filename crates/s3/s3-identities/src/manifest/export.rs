@@ -1,4 +1,4 @@
-//! Writes the current state as a manifest. The state has no secret, since the OM reveals none.
+//! Writes the current state as a manifest. The result has no secrets, because the OM never returns them.
 
 use std::collections::BTreeMap;
 
@@ -26,10 +26,10 @@ pub struct Export {
     pub omissions: Vec<String>,
 }
 
-/// Reads the cluster, and returns a manifest whose application changes nothing, also if it prunes.
+/// Reads the cluster, and returns a manifest whose application would change nothing, even with `--prune`.
 ///
 /// # Errors
-/// The client is no administrator's, or the OMs do not respond.
+/// The client's user is not an administrator, or the OMs do not respond.
 pub async fn export(client: &OzoneClient, conf: &Configuration) -> Result<Export, ManifestError> {
     let whole = Place("ozone admin export".to_owned());
     let volume = plan::volume(conf).map_err(|error| whole.mistake(error))?;
@@ -80,7 +80,7 @@ pub(crate) fn fields<'a>(all: impl IntoIterator<Item = (&'a str, Option<Value>)>
     all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// `None` for an empty list, mapping or text.
+/// Returns the value, or `None` if it is an empty list, mapping or string.
 pub(crate) fn filled(value: impl Into<Value>) -> Option<Value> {
     let value = value.into();
     let is_empty = value == ""

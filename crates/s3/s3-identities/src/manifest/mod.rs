@@ -6,8 +6,8 @@
 //!  OM ─► current State ───────┴────────────────────────────┴─► compare ─► Plan ─► OM
 //!              └─► export ─► file
 //! ```
-//! Only `resolve` knows what a field means: what it states is the result, and what it omits stays. Only `compare` decides what
-//! differs, what that widens, and in which order it is safe to change. Everything is validated before the first change.
+//! Only `resolve` knows what a field means: a stated value is applied, and an omitted one stays as it is.
+//! Only `compare` decides what differs, which changes widen access, and in which order they are safe. Everything is validated before the first change.
 
 mod acl;
 mod compare;
@@ -36,7 +36,7 @@ pub use export::{Export, export};
 pub use plan::{Mode, Plan, Report};
 pub use settings::{BucketRules, Properties, Setting};
 
-/// A file and a line, or a variable.
+/// Where a value was written, for messages: a file and a line, or an environment variable.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Place(String);
 
@@ -44,19 +44,19 @@ pub struct Place(String);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ManifestError {
-    /// Nothing has been changed.
+    /// The manifest is invalid or does not fit the cluster. Nothing has been changed.
     #[error("{}: {}", .0.0, .1)]
     Mistake(Place, String),
-    /// Nothing has been changed either.
+    /// The state of the cluster could not be read. Nothing has been changed.
     #[error("{}: failed to read the state of the cluster: {}", .0.0, .1)]
     Lookup(Place, Box<ClientError>),
-    /// The changes that were reported have been made.
+    /// A request has failed. The changes that were reported before it have been made.
     #[error("{}: failed to apply this: {}", .0.0, .1)]
     Request(Place, Box<ClientError>),
 }
 
 impl ManifestError {
-    /// Whether the OMs did not respond, or have not all been seen yet, as at the first start of a cluster.
+    /// Whether a retry may succeed: the OMs did not respond, or have not all seen each other yet, as at the first start of a cluster.
     pub fn may_pass(&self) -> bool {
         let (Self::Lookup(_, error) | Self::Request(_, error)) = self else { return false };
         matches!(**error, ClientError::Rpc(..)) || crate::is_unsupported(error)
@@ -73,7 +73,7 @@ impl Place {
     }
 }
 
-/// A field that can have no value, which a manifest must then say.
+/// An optional field of a manifest. Omitting it keeps the stored value, so its removal must be stated explicitly.
 #[derive(Clone, Default, PartialEq, Debug)]
 enum Stated<T> {
     #[default]
@@ -92,15 +92,15 @@ impl<T: Clone> Stated<T> {
     }
 }
 
-/// Things by name. One without a value is to be removed.
+/// The named entries of a collection. An entry without a value is to be removed.
 type Entries<T> = Vec<(Place, String, Option<T>)>;
 
-/// A policy. Its mistake counts only if the cluster has another text, because validation gets stricter from release to release.
+/// A policy and the result of its validation. An error counts only if the cluster has another text, because validation gets stricter from release to release.
 #[derive(Clone, PartialEq)]
 struct Document {
     text: String,
     stored: Result<String, (Place, String)>,
-    /// What it probably does not do as its author expects.
+    /// The ways in which the policy probably does not do what its author expects.
     warnings: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ struct Key {
 #[derive(Clone, Default, PartialEq)]
 struct User {
     name: String,
-    /// Of the key with the user's name.
+    /// The secret of the access key whose id is the user's name.
     secret: Option<String>,
     loses_named_key: bool,
     path: Option<String>,
@@ -159,19 +159,19 @@ struct Role {
 struct Bucket {
     name: String,
     owner: Option<String>,
-    /// The volume and bucket that it is a link to.
+    /// The source volume and bucket, if this is a link.
     source: Option<(String, String)>,
-    /// If it exists, it stays as it is.
+    /// Whether the bucket is only created if it is missing. An existing one is then left unchanged.
     is_only_created: bool,
     is_versioned: Option<bool>,
     quota_bytes: Stated<i64>,
     policy: Stated<Document>,
-    /// One without a value is to be removed.
+    /// The stated settings. A setting without a value is to be removed.
     settings: Vec<(Place, Setting, Option<Value>)>,
 }
 
 impl Bucket {
-    /// Whether it sets or removes anything that a link takes from its source.
+    /// Whether the manifest sets or removes anything that a link would take from its source.
     fn has_settings(&self) -> bool {
         self.is_versioned.is_some()
             || self.quota_bytes != Stated::Omitted
@@ -190,9 +190,9 @@ struct Guards {
 /// What a cluster should have.
 #[derive(Clone, Default)]
 pub struct Manifest {
-    /// Those that the file has. Only they are pruned.
+    /// The sections that the file has. Only these are pruned.
     sections: BTreeSet<String>,
-    /// Fields without a value, as a template with an unset variable leaves them. They count as omitted.
+    /// Warnings about fields without a value, as a template with an unset variable leaves them. Such fields count as omitted.
     warnings: Vec<String>,
     guards: Guards,
     policies: Entries<Document>,

@@ -18,7 +18,7 @@ use crate::times;
 type Parsed<T> = Result<T, ManifestError>;
 type Check = fn(&str) -> Result<(), String>;
 
-/// Where the values come from that the document refers to.
+/// The directory and the environment in which a document's `{file: PATH}` and `{env: NAME}` are looked up.
 struct Sources<'a> {
     directory: &'a Path,
     variable: &'a dyn Fn(&str) -> Option<String>,
@@ -41,7 +41,7 @@ pub(super) fn manifest(
         policies: entries(policies, identity::check_named_policy_name, |node| {
             sources.document(node, PolicyKind::Named)
         })?,
-        // A name is checked when its user is created, since other commands accept more.
+        // A user's name is checked only if the manifest creates the user, since other commands accept more names.
         users: each(users, |_| Ok(()), |name, node| sources.user(name, node))?,
         groups: each(groups, identity::check_group_name, |name, node| {
             let [policies, attach] = node.fields(["policies", "attach"])?;
@@ -82,7 +82,7 @@ fn is_word(node: &Node, word: &str) -> bool {
     matches!(&node.content, Content::Text(text) if text == word)
 }
 
-/// `none` removes an entry.
+/// Parses the named entries of a section. The value `none` marks an entry for removal.
 fn entries<T>(
     section: Option<&Node>,
     check: Check,
@@ -94,7 +94,7 @@ fn entries<T>(
     Ok(all.into_iter().map(|(place, (name, value))| (place, name, value)).collect())
 }
 
-/// Whether a node says that a collection has nothing.
+/// Whether a node states that a collection is empty: `[]`, `{}` or `none`.
 fn is_emptied(node: &Node) -> bool {
     match &node.content {
         Content::List(items) => items.is_empty(),
@@ -111,7 +111,7 @@ fn optional(node: Option<&Node>, check: Check) -> Parsed<Option<String>> {
     node.map(|node| checked(node, check)).transpose()
 }
 
-/// Only `word` removes the value. An empty field does not, since a template with an unset variable leaves one.
+/// Parses a field that `word` removes. An empty field is an error rather than a removal, since a template with an unset variable leaves one.
 fn removable<T>(
     node: Option<&Node>,
     word: &str,
@@ -145,7 +145,7 @@ fn guards(node: &Node) -> Parsed<Guards> {
     })
 }
 
-/// The place of the mistake in a policy that is written in the file itself.
+/// Finds the line that an error message is about, in a policy that is written inline in the manifest.
 fn locate<'a>(policy: &'a Node, message: &str, kind: PolicyKind<'_>) -> &'a Place {
     let cause = |message: &str| message.split(" (statement ").next().unwrap_or_default().to_owned();
     let is_wrong = |statement: &&Node| {
@@ -155,14 +155,14 @@ fn locate<'a>(policy: &'a Node, message: &str, kind: PolicyKind<'_>) -> &'a Plac
             .is_err_and(|other| cause(&other) == cause(message))
     };
     let statements = policy.get("Statement").map(Node::items).unwrap_or_default();
-    // A mistake outside the statements shows with each of them.
+    // Each statement is validated alone. If all of them show the mistake, it may be outside the statements.
     let wrong: Vec<_> = statements.iter().filter(is_wrong).collect();
     let is_inside = wrong.len() < statements.len() || message.contains(" (statement ");
     wrong.first().copied().filter(|_| is_inside).unwrap_or(policy).locate(&cause(message))
 }
 
 impl Sources<'_> {
-    /// The text of `{file: PATH}` or `{env: NAME}`, with that name.
+    /// Resolves `{file: PATH}` or `{env: NAME}` to its text and the path or name. Returns `None` for any other node.
     fn referred(&self, node: &Node) -> Parsed<Option<(String, String)>> {
         let Content::Map(entries) = &node.content else { return Ok(None) };
         let (text, source) = match &entries[..] {
@@ -180,7 +180,7 @@ impl Sources<'_> {
         Ok(Some((text, source)))
     }
 
-    /// A text, `{file: PATH}`, `{env: NAME}`, or any other mapping as JSON; and what precedes a mistake in it.
+    /// Returns the text of a scalar, of `{file: PATH}`, of `{env: NAME}`, or of any other mapping as JSON, and the prefix for errors in that text.
     fn text(&self, node: &Node) -> Parsed<(String, String)> {
         Ok(match (self.referred(node)?, &node.content) {
             (Some((text, source)), _) => (text.trim().to_owned(), source + ": "),
@@ -223,7 +223,7 @@ impl Sources<'_> {
         })
     }
 
-    /// A collection without a value counts as omitted.
+    /// Treats a collection without a value as omitted, and warns of it.
     fn given<'n>(&self, node: Option<&'n Node>) -> Option<&'n Node> {
         let node = node?;
         if matches!(node.content, Content::Null) {
@@ -412,7 +412,7 @@ impl Sources<'_> {
             Content::Text(_) if is_flag => {
                 Ok((flag(Some(node))? == Some(true)).then(|| "true".into()))
             }
-            // A tag may be called `env` or `file`.
+            // Tags cannot be read from a file or variable, because a tag may itself be called `env` or `file`.
             _ if setting == Setting::Tags => Ok(Some(node.to_json())),
             _ => Ok(Some(match self.referred(node)? {
                 Some((text, source)) => yaml::parse(&source, &text)?.to_json(),

@@ -17,23 +17,23 @@ use crate::{Identities, new_key, times};
 /// How a manifest is applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// What it omits stays.
+    /// What the manifest omits is kept.
     Merge,
-    /// What it omits is removed, within the sections that it has.
+    /// What the manifest omits is removed, within the sections that it has.
     Prune,
-    /// As `Merge`, at the start of a daemon. A conflict that users can have caused is only a warning.
+    /// Like `Merge`, at the start of a daemon. A conflict that users can have caused is only a warning, so that it cannot prevent the start.
     Start,
 }
 
-/// A change. It has no secret.
+/// The description of one change. It contains no secret.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// Such as `create user alice`.
+    /// What changes, such as `create user alice`.
     pub description: String,
-    /// The description, and how the change widens access, if it may.
+    /// The description together with how the change widens access, or `None` if it does not.
     pub widening: Option<String>,
-    /// Whether it may take a right away.
+    /// Whether the change may take a permission away.
     pub narrows: bool,
 }
 
@@ -56,7 +56,7 @@ pub struct Plan<'a> {
     client: &'a OzoneClient,
     volume: String,
     steps: Vec<(Place, Step, Option<Report>)>,
-    /// What deserves attention, and is no change.
+    /// Findings that deserve attention but cause no change.
     pub warnings: Vec<String>,
 }
 
@@ -73,10 +73,10 @@ pub(super) fn layout(conf: &Configuration) -> Result<BucketLayoutProto, ConfigEr
 }
 
 impl Manifest {
-    /// Finds what differs, and changes nothing.
+    /// Finds the changes that the manifest needs, without making any.
     ///
     /// # Errors
-    /// The manifest does not fit the cluster, or the client is no administrator's.
+    /// The manifest does not fit the cluster, or the client's user is not an administrator.
     pub async fn plan<'a>(
         &self,
         client: &'a OzoneClient,
@@ -118,7 +118,7 @@ impl Manifest {
         let step = |Scheduled { subject, step, completes }| {
             let place = places.get(&subject).cloned().unwrap_or(Place(subject));
             let report = |Change { description, mut effect }| {
-                // The first administrator is no news.
+                // At the first start, the access that the environment variables grant is expected, so it is not reported as widening.
                 effect.widenings.retain(|_| !(is_first_start && place.is_variable()));
                 Report::new(description, &effect)
             };
@@ -157,8 +157,8 @@ async fn check_master_keys(
 }
 
 impl Step {
-    /// Whether another process has got there first.
-    fn is_moot(&self, error: &ClientError) -> bool {
+    /// Whether an error only means that another process has already made this change.
+    fn is_already_done(&self, error: &ClientError) -> bool {
         use Action::{DeleteKey, DeletePolicy, DeleteProvider, DeleteRole, DeleteUser, Detach};
         match self {
             Self::CreateBucket(..) => error.status() == Some(Status::BucketAlreadyExists),
@@ -183,14 +183,14 @@ impl Plan<'_> {
         self.steps.iter().filter_map(|(_, _, report)| report.as_ref())
     }
 
-    /// Makes the changes, and reports each. Several processes can do that at once.
+    /// Makes the changes, and reports each. Several processes can apply the same manifest concurrently.
     ///
     /// # Errors
-    /// A request failed. Applying the manifest again goes on from there.
+    /// A request failed. Applying the manifest again continues from there.
     pub async fn apply(&self, mut report: impl FnMut(&Report)) -> Result<(), ManifestError> {
         for (place, step, change) in &self.steps {
             match Box::pin(self.send(step.clone())).await {
-                Err(error) if !step.is_moot(&error) => {
+                Err(error) if !step.is_already_done(&error) => {
                     return Err(ManifestError::Request(place.clone(), error.into()));
                 }
                 _ => change.iter().for_each(&mut report),
@@ -231,7 +231,7 @@ impl Plan<'_> {
             }
             Step::RemoveGroup(name) => identities.remove_group(&name).await,
             Step::CreateBucket(name, new) => client.create_bucket(volume, &name, new).await,
-            // A bucket may have taken the name since the plan was made.
+            // A real bucket may have replaced the link since the plan was made, and must not be deleted.
             Step::RemoveLink(name) => match client.bucket(volume, &name).await {
                 Ok(bucket) if !bucket.is_link() => Ok(()),
                 Err(error) if error.status() != Some(Status::DetectedLoopInBucketLinks) => {

@@ -1,4 +1,4 @@
-//! Lays a manifest over the current state. What it states is the result, and what it omits stays, unless it is pruned.
+//! Computes the wanted state from a manifest and the current state. Stated values are applied, and omitted ones are kept unless they are pruned.
 
 mod buckets;
 
@@ -23,13 +23,13 @@ const GROUPS_MAX: usize = 32;
 
 type Resolved<T = ()> = Result<T, ManifestError>;
 
-/// What a manifest means beside its text.
+/// The mode and the settings that determine the meaning of a manifest.
 pub(super) struct Context<'a> {
     pub mode: Mode,
     pub rules: &'a dyn BucketRules,
-    /// That of new buckets.
+    /// The layout of new buckets.
     pub layout: BucketLayoutProto,
-    /// Whether each user has a row in the OM.
+    /// Whether every user has a row in the OM, so that an unknown user name is a mistake.
     pub knows_all_users: bool,
     /// The caller and the administrators, by their short names. They are never pruned.
     pub protected: BTreeSet<String>,
@@ -39,7 +39,7 @@ pub(super) struct Context<'a> {
 /// The state that a manifest asks for.
 pub(super) struct Wanted {
     pub state: State,
-    /// By subject, such as `user alice`.
+    /// Where the manifest states each subject, such as `user alice`.
     pub places: BTreeMap<String, Place>,
     pub warnings: Vec<String>,
 }
@@ -50,7 +50,7 @@ struct Resolver<'a> {
     state: State,
     places: BTreeMap<String, Place>,
     warnings: Vec<String>,
-    /// Whether the section at hand is pruned.
+    /// Whether omitted entries are removed from the collection that is being resolved.
     prunes: bool,
 }
 
@@ -90,7 +90,7 @@ impl Manifest {
         let mut names = Vec::new();
         for (place, user) in &self.users {
             names.push((place, KEY, user.name.clone()));
-            // An entry of the user's own name disables or enables that key.
+            // An entry with the user's own name is no duplicate: it only disables or enables that key.
             let keys =
                 user.keys.entries().iter().filter(|(_, id, key)| *id != user.name && key.is_some());
             names.extend(keys.map(|(place, id, _)| (place, KEY, id.clone())));
@@ -118,7 +118,7 @@ impl<T> Stated<Entries<T>> {
     }
 }
 
-/// Whether two names differ only in case, by one letter more, or by two letters that are swapped.
+/// Whether two names differ only in letter case, by one additional letter, or by two swapped letters.
 fn is_typo(a: &str, b: &str) -> bool {
     let [a, b] = [a, b].map(|name| name.to_lowercase().chars().collect::<Vec<_>>());
     let (short, long) = if a.len() <= b.len() { (a, b) } else { (b, a) };
@@ -133,7 +133,7 @@ fn is_typo(a: &str, b: &str) -> bool {
     }
 }
 
-/// IAM cannot change a path either.
+/// Rejects a change of the path of a user or role. The cluster's IAM API cannot make such a change either.
 fn check_path(place: &Place, stated: Option<&String>, stored: &str) -> Resolved {
     let stored = if stored.is_empty() { "/" } else { stored };
     match stated.filter(|path| *path != stored) {
@@ -217,7 +217,7 @@ impl Resolver<'_> {
         });
     }
 
-    /// The text to store. It is the stored one if that is the same document.
+    /// Returns the text to store for a policy. If the stored text is the same document, it is kept, so that no change results.
     fn document(&mut self, stated: &Document, stored: Option<&String>) -> Resolved<String> {
         match (stored.filter(|it| statements::is_same(it, &stated.text)), &stated.stored) {
             (Some(stored), Ok(_)) => Ok(stored.clone()),
@@ -277,8 +277,8 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Removes the entries that a collection does not name, or reports that they stay.
-    fn unnamed<T, V>(
+    /// Removes the stored entries that a collection in the manifest does not name, or warns that they are kept.
+    fn prune_or_warn<T, V>(
         &mut self,
         place: &Place,
         what: &str,
@@ -310,9 +310,9 @@ impl Resolver<'_> {
         stored: &mut state::Rights,
     ) -> Resolved {
         self.places.insert(holder.to_owned(), place.clone());
-        // An interrupted run may have left it.
+        // An interrupted run may have left a fence.
         stored.inline.remove(FENCE);
-        self.unnamed(
+        self.prune_or_warn(
             place,
             &format!("{holder} keeps policies"),
             &stated.inline,
@@ -378,10 +378,10 @@ impl Resolver<'_> {
         if stated.secret.is_some() {
             named.get_or_insert_default().secret.clone_from(&stated.secret);
         }
-        // An administrator may depend on any of these keys.
+        // The keys of the caller and of administrators are never pruned, because they may depend on any of them.
         let prunes =
             std::mem::replace(&mut self.prunes, self.context.mode == Mode::Prune && !is_protected);
-        self.unnamed(
+        self.prune_or_warn(
             place,
             &format!("user {name} keeps access keys"),
             &stated.keys,
@@ -421,7 +421,7 @@ impl Resolver<'_> {
         if stored.is_none() {
             check_user_name(id).map_err(|error| place.mistake(error))?;
         }
-        // The OM replaces a key as a whole.
+        // The OM replaces a key as a whole, so every change other than disabling or enabling it needs the secret.
         let is_kept =
             stored.is_some_and(|old| key == state::Key { is_disabled: key.is_disabled, ..old });
         match key.secret.is_none() && !is_kept {
@@ -445,7 +445,7 @@ impl Resolver<'_> {
         {
             provider.client_ids.clone_from(audiences);
         }
-        // A text of `provider set` may end in white space.
+        // A text that `provider set` has stored may end in white space, which must not count as a difference.
         let text = |stated: &Stated<String>, stored: Option<String>| {
             let new = stated.applied_to(stored.clone());
             if new.as_deref() == stored.as_deref().map(str::trim) { stored } else { new }
@@ -498,8 +498,8 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// An interrupted run may have fenced users and roles that the manifest reaches only through a group or a named policy. The
-    /// fences of another manifest stay, since its changes are half done.
+    /// Removes the fences that an interrupted run has left on users and roles which the manifest affects only through a group or a named policy.
+    /// A manifest without those sections keeps the fences: they belong to another manifest, whose changes are half done.
     fn lift_fences(&mut self, manifest: &Manifest) {
         let reaches_others =
             ["groups", "policies"].iter().any(|it| manifest.sections.contains(*it));
@@ -534,7 +534,7 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Checks what one thing says about another, now that all are known.
+    /// Checks the references between users, groups, roles, policies and providers, once all of them are resolved.
     fn settle_references(&mut self, manifest: &Manifest) -> Resolved {
         for (place, group) in
             manifest.users.iter().flat_map(|(_, user)| user.groups.iter().flatten())
@@ -594,7 +594,7 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// A Deny must not name what does not exist. The OM checks that too, but only after other changes have been made.
+    /// Rejects a Deny that names a user, role or provider which does not exist. The OM checks that too, but only after other changes have been made.
     fn check_denied(&self) -> Resolved {
         let (old, new) = (self.current, &self.state);
         let mut documents = Vec::new();
@@ -653,7 +653,7 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// A group needs no definition, since ACLs can name it. But a mistyped one would spare its member a Deny.
+    /// Checks a group that a user joins. A group needs no definition, since ACLs can name it, but a mistyped name would exempt the member from a Deny.
     fn check_group(&mut self, place: &Place, group: &str) -> Resolved {
         if self.state.groups.contains_key(group) {
             return Ok(());

@@ -16,7 +16,7 @@ pub type Properties = BTreeMap<String, String>;
 
 /// The checks of the S3 API, which the gateway implements. Errors are its messages.
 pub trait BucketRules: Sync {
-    /// Validates the document of a PUT, or a DELETE without one, and returns the properties to store. Empty ones are removed.
+    /// Validates the document of a PUT, or a DELETE if `xml` is `None`, and returns the properties to store. An empty value removes a property.
     ///
     /// # Errors
     /// The document is invalid.
@@ -25,7 +25,7 @@ pub trait BucketRules: Sync {
     /// Checks the settings of a bucket against each other.
     ///
     /// # Errors
-    /// One that changes conflicts with another.
+    /// A setting that changes conflicts with another setting.
     fn check_change(&self, old: &Properties, new: &Properties) -> Result<(), String>;
 
     /// Checks that the master key of the default encryption exists, without which every write would fail.
@@ -50,7 +50,7 @@ pub enum Setting {
     Notifications,
 }
 
-/// Elements that repeat, with the name of their list.
+/// The XML elements that can repeat, each with the name of its list in JSON.
 const LISTS: [(&str, &str); 14] = [
     ("Rule", "Rules"),
     ("CORSRule", "CORSRules"),
@@ -74,7 +74,7 @@ const BY_DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
 const BUCKET_KEY: &str = "BucketKeyEnabled";
 const QUEUES: &str = "QueueConfigurations";
 const ROUTING_RULES: &str = "RoutingRules";
-/// In XML, `RoutingRules` is the element around this list.
+/// The internal name for the list of routing rules, because in XML `RoutingRules` is the element that encloses the list.
 const ROUTING_RULE_LIST: &str = "RoutingRuleList";
 const DEPTH_MAX: usize = 16;
 
@@ -91,10 +91,10 @@ impl Setting {
         Self::Website,
         Self::Notifications,
     ];
-    /// Those that share a bucket with others, as its policy does. The others protect it or its data, so they are never pruned.
+    /// The settings that `--prune` removes: those that share a bucket with others, as its policy does. The other settings protect the bucket or its data.
     pub(super) const PRUNED: [Self; 3] = [Self::Acl, Self::Website, Self::Notifications];
 
-    /// The field in a manifest, the bucket property, and the root element.
+    /// Returns the setting's field in a manifest, its bucket property, and its root element in XML.
     const fn names(self) -> [&'static str; 3] {
         match self {
             Self::Lifecycle => ["lifecycle", "s3.lifecycle", "LifecycleConfiguration"],
@@ -124,12 +124,12 @@ impl Setting {
         self.names()[0]
     }
 
-    /// The bucket property that holds it.
+    /// The bucket property that stores the setting.
     pub const fn property(self) -> &'static str {
         self.names()[1]
     }
 
-    /// The document of the S3 API for a value in a manifest. A canned ACL has only its name.
+    /// Converts a value in a manifest to the XML document of the S3 API. For a canned ACL, the result is only its name.
     pub(crate) fn to_xml(self, value: &Value) -> Result<String, String> {
         let content = match (self, value) {
             (Self::Lifecycle, _) => json!({"Rules": lifecycle_rules(value)}),
@@ -176,7 +176,7 @@ impl Setting {
         write_element(self.names()[2], &content, &mut xml).map(|()| xml)
     }
 
-    /// The value in a manifest for a document of the S3 API.
+    /// Converts an XML document of the S3 API to its value in a manifest.
     pub(crate) fn value_of(self, xml: &str) -> Result<Value, String> {
         if self == Self::Acl && !xml.starts_with('<') {
             return Ok(xml.into());
@@ -219,7 +219,7 @@ impl Setting {
         })
     }
 
-    /// The value in a manifest for what a bucket has.
+    /// Returns this setting of a bucket as its value in a manifest.
     pub(super) fn stored_in(self, properties: &Properties) -> Option<Value> {
         let text = properties.get(self.property())?;
         if self != Self::ObjectLock {
@@ -238,7 +238,7 @@ impl Setting {
     }
 }
 
-/// The gateway would draw a missing `ID` at random, so that every run would find a difference.
+/// Returns the lifecycle rules, each with an `ID`. The gateway would generate a missing one at random, so that every run would find a difference.
 fn lifecycle_rules(value: &Value) -> Vec<Value> {
     let rules = value.get("Rules").unwrap_or(value);
     let mut rules = rules.as_array().cloned().unwrap_or_else(|| vec![rules.clone()]);
@@ -250,7 +250,7 @@ fn lifecycle_rules(value: &Value) -> Vec<Value> {
     rules
 }
 
-/// Two fields have other names in XML than in the JSON of the AWS CLI. Each pair has the old and the new name.
+/// Renames the two fields of a queue configuration whose names differ between XML and the JSON of the AWS CLI. Each pair has the old and the new name.
 fn rename_in_queues(content: &mut Value, queue: [&str; 2], filter: [&str; 2]) {
     let rename = |value: &mut Value, [old, new]: [&str; 2]| {
         if let Some(fields) = value.as_object_mut()
@@ -282,19 +282,19 @@ pub(super) fn write_element(name: &str, value: &Value, xml: &mut String) -> Resu
         Value::Object(fields) => {
             fields.iter().try_for_each(|(name, it)| write_element(name, it, xml))?
         }
-        // The AWS CLI accepts a day, too.
+        // The AWS CLI also accepts a date without a time.
         Value::String(day) if name == "Date" && day.len() == "2030-01-31".len() => {
             *xml += &format!("{}T00:00:00Z", partial_escape(day));
         }
         Value::String(text) => *xml += &partial_escape(text),
-        // An empty Prefix would extend a rule to the whole bucket.
+        // A missing value is an error, because an empty `Prefix` would extend a rule to the whole bucket.
         _ => return Err(format!("{name} has no value")),
     }
     *xml += &format!("</{name}>");
     Ok(())
 }
 
-/// The content of the root element.
+/// Parses an XML document, and returns the content of its root element as JSON.
 pub(crate) fn read_xml(xml: &str) -> Result<Value, String> {
     let invalid = |error: &dyn std::fmt::Display| format!("invalid XML: {error}");
     let mut reader = Reader::from_str(xml);

@@ -1,4 +1,4 @@
-//! What a cluster has, or should have, of the things that a manifest can state.
+//! The users, groups, policies, providers, roles and buckets that a cluster has or should have, and how they are read from the OM.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub(super) struct Rights {
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Key {
-    /// The OM reveals none, so the current state has one only if it is the manifest's.
+    /// The OM never returns a secret, so the current state has one only if the manifest's secret has been verified to be the stored one.
     pub secret: Option<String>,
     pub expires: Option<u64>,
     pub policy: Option<String>,
@@ -33,13 +33,13 @@ pub(super) struct Key {
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct User {
-    /// Only memberships are left, which return with the name.
+    /// Whether the user is gone and only group memberships remain, which would apply to a new user of this name.
     pub is_revoked: bool,
     pub path: String,
     pub is_disabled: bool,
     pub groups: BTreeSet<String>,
     pub rights: Rights,
-    /// With the one of the user's name.
+    /// The access keys by id, including the key whose id is the user's name.
     pub keys: BTreeMap<String, Key>,
 }
 
@@ -57,10 +57,10 @@ pub(super) struct Role {
 pub(super) struct Bucket {
     pub owner: Option<String>,
     pub quota_bytes: Option<i64>,
-    /// None is empty.
+    /// The bucket's properties, without those that have an empty value.
     pub properties: Properties,
     pub layout: BucketLayoutProto,
-    /// The volume and bucket that it is a link to.
+    /// The source volume and bucket, if this is a link.
     pub source: Option<(String, String)>,
     pub used_bytes: i64,
     pub quota_names: i64,
@@ -70,7 +70,7 @@ pub(super) struct Bucket {
 
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) struct Guards {
-    /// With the setting, which overrides the stored value.
+    /// Whether access control is in effect. The setting in the configuration overrides the stored value.
     pub access_control: bool,
     pub stored_access_control: Option<bool>,
     pub single_account: bool,
@@ -79,22 +79,22 @@ pub(super) struct Guards {
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct State {
     pub guards: Guards,
-    /// The one that the guards name.
+    /// The administrator that is stored with the guards.
     pub administrator: Option<String>,
-    /// The owner of the S3 volume, who need not be an S3 user. In a single account, it has the buckets without a stated owner.
+    /// The owner of the S3 volume, who need not be an S3 user. In a single account, this user owns the buckets without a stated owner.
     pub volume_owner: Option<String>,
     /// Whether the cluster has no user and no bucket.
     pub is_new: bool,
-    /// On older OMs, a group exists only by its members and policies.
+    /// Whether the OMs store groups as rows. On older OMs, a group exists only through its members and policies.
     pub has_group_rows: bool,
-    /// With the built-in ones.
+    /// The named policies, including the built-in ones.
     pub policies: Policies,
     pub built_in: BTreeSet<String>,
     pub users: BTreeMap<String, User>,
     pub groups: BTreeMap<String, Rights>,
-    /// Those that must exist also without members and policies.
+    /// The groups that must exist even without members and policies.
     pub declared_groups: BTreeSet<String>,
-    /// By their issuer without the scheme.
+    /// The providers, by their issuer without the scheme.
     pub providers: BTreeMap<String, Provider>,
     pub roles: BTreeMap<String, Role>,
     pub buckets: BTreeMap<String, Bucket>,
@@ -117,7 +117,7 @@ fn found<T>(lookup: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     }
 }
 
-/// Older OMs have none of these.
+/// Returns an empty list if the OMs are too old to support the listing.
 fn or_none<T>(listing: Result<Vec<T>, ClientError>) -> Result<Vec<T>, ClientError> {
     match listing {
         Err(error) if is_unsupported(&error) => Ok(Vec::new()),
@@ -269,7 +269,7 @@ impl State {
         Ok(())
     }
 
-    /// The owner of the buckets that belong to the account, if it is a single one.
+    /// In a single account, returns the owner of the buckets that belong to the account.
     pub fn account_owner(&self) -> Option<&String> {
         self.volume_owner.as_ref().filter(|_| self.guards.single_account)
     }
@@ -280,14 +280,15 @@ impl State {
         rights.inline.values().chain(attached).map(String::as_str)
     }
 
-    /// Every document that holds for a user.
+    /// Returns every policy that applies to a user, including those of their groups.
     pub fn documents_of<'a>(&'a self, user: &'a User) -> Vec<&'a str> {
         let groups = user.groups.iter().filter_map(|name| self.groups.get(name));
         groups.chain([&user.rights]).flat_map(|rights| self.documents(rights)).collect()
     }
 }
 
-/// A key whose master key is lost signs nothing, nor does a disabled one on an older OM. Its secret is then stored again.
+/// Whether a key has this secret, which is tested by having the OM sign a probe.
+/// The OM cannot sign if the key's master key is lost, or, on an older OM, if the key is disabled. The result is then false, so the secret is stored again.
 async fn has_secret(
     identities: Identities<'_>,
     id: &str,

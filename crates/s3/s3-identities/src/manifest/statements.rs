@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::yaml::as_texts;
 
-/// What a change does to the rights of anybody. It can do both.
+/// How a change affects access. One change can both widen and narrow it.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Effect {
-    /// How it widens them.
+    /// A description of each way in which the change widens access.
     pub widenings: Vec<String>,
     pub narrows: bool,
 }
@@ -59,7 +59,7 @@ impl Element {
         Self { values, is_negated: negated.is_some() }
     }
 
-    /// What has to be covered: each value, or a negation as a whole.
+    /// Splits the element into the parts that must each be covered: its single values, or a negation as a whole.
     fn parts(&self) -> Vec<Self> {
         match self.is_negated {
             true => vec![Self { values: self.values.clone(), is_negated: true }],
@@ -72,7 +72,7 @@ impl Element {
     }
 
     fn covers(&self, part: &Self) -> bool {
-        // A `?` or a variable could match a wildcard of the other pattern literally, and a `*` could match the inside of `${…}`.
+        // The check is conservative: a `?` or a variable could match a wildcard of the other pattern literally, and a `*` could match the inside of `${…}`.
         let includes = |pattern: &String, other: &String| {
             let prefix = pattern.strip_suffix('*').filter(|it| !it.contains(['*', '?', '$']));
             pattern == other
@@ -83,7 +83,7 @@ impl Element {
         };
         match (self.is_negated, part.is_negated) {
             (false, false) => {
-                part.values.iter().all(|it| self.values.iter().any(|own| includes(own, it)))
+                part.values.iter().all(|value| self.values.iter().any(|own| includes(own, value)))
             }
             (false, true) => self.values.iter().any(|own| own == "*"),
             (true, true) => {
@@ -113,7 +113,7 @@ fn deny_all() -> Value {
     json!({"Effect": "Deny", "Action": "*", "Resource": "*"})
 }
 
-/// A policy that cannot be parsed denies everything.
+/// Returns the statements of these policies. A policy that cannot be parsed counts as denying everything.
 fn statements(documents: &[&str]) -> Vec<Statement> {
     let listed = |stored: &&str| match json_of(stored).and_then(|it| it.get("Statement").cloned()) {
         Some(Value::Array(statements)) => statements,
@@ -130,7 +130,7 @@ fn statements(documents: &[&str]) -> Vec<Statement> {
 }
 
 impl Statement {
-    /// The principals, actions and resources of the combinations that no other statement of its effect covers.
+    /// Describes the principals, actions and resources of this statement that no statement with the same `Effect` in `others` covers, if there are any.
     fn uncovered_by(&self, others: &[Self]) -> Option<String> {
         if others.iter().any(|other| other.json == self.json) {
             return None;
@@ -177,12 +177,12 @@ impl Statement {
     }
 }
 
-/// Whether two texts are the same document, apart from their layout.
+/// Whether two texts are the same document, apart from their formatting.
 pub(super) fn is_same(a: &str, b: &str) -> bool {
     a == b || json_of(a).is_some_and(|a| Some(a) == json_of(b))
 }
 
-/// What it does if `new` replaces `old`.
+/// Returns the effect of replacing the policies `old` by `new`.
 pub(super) fn effect(old: &[&str], new: &[&str]) -> Effect {
     if old == new {
         return Effect::default();
@@ -213,7 +213,7 @@ pub(super) fn denials(documents: &[&str], others: &[&str]) -> Vec<Value> {
     known.into_iter().skip(count).map(|statement| statement.json).collect()
 }
 
-/// A document with the statements of `base`, and these.
+/// Returns a policy with the statements of `base`, followed by `more`.
 pub(super) fn document(base: &[&str], more: Vec<Value>) -> String {
     let all: Vec<_> = statements(base).into_iter().map(|it| it.json).chain(more).collect();
     json!({"Version": "2012-10-17", "Statement": all}).to_string()

@@ -9,7 +9,7 @@ use yaml_rust2::scanner::TScalarStyle;
 use super::{ManifestError, Place};
 
 const DEPTH_MAX: usize = 32;
-/// With those that aliases repeat.
+/// The limit on the nodes of a document, including those that aliases repeat.
 const NODES_MAX: usize = 1_000_000;
 
 #[derive(Clone)]
@@ -31,7 +31,7 @@ struct Reader<'a> {
     file: &'a str,
     text: &'a str,
     parser: Parser<std::str::Chars<'a>>,
-    /// Each with the number of its nodes.
+    /// The content of each anchor, with the number of its nodes.
     anchors: HashMap<usize, (Content, usize)>,
     nodes: usize,
 }
@@ -177,7 +177,7 @@ impl Node {
         parse(self.text()?).map_err(|error| self.place.mistake(error))
     }
 
-    /// One value counts as a list of it.
+    /// Returns the items of a list. A single value counts as a list with one item.
     pub fn items(&self) -> &[Self] {
         match &self.content {
             Content::Null => &[],
@@ -194,7 +194,7 @@ impl Node {
         }
     }
 
-    /// The values of these fields. Any other is a mistake.
+    /// Returns the values of the fields with these names, and rejects any other field.
     pub fn fields<const N: usize>(
         &self,
         names: [&str; N],
@@ -226,7 +226,7 @@ impl Node {
         self.entries().ok()?.iter().find(|(key, _)| key == name).map(|(_, node)| node)
     }
 
-    /// The place of the name or text below this node that a message mentions first, or else its own.
+    /// Returns the place of the value or name below this node that an error message mentions, or else the place of this node.
     pub fn locate(&self, message: &str) -> &Place {
         let mut words = Vec::new();
         self.collect_words(&mut words);
@@ -245,7 +245,7 @@ impl Node {
             });
             found.first().filter(|_| !word.is_empty()).map(|(start, _)| *start)
         };
-        // Messages often begin with the name of an element, and then give the value that is wrong.
+        // Values rank before names, because messages often begin with the name of an element, and then give the value that is wrong.
         let mentioned = words
             .into_iter()
             .filter_map(|(word, is_name, place)| Some(((is_name, position(word)?), place)));
@@ -328,7 +328,7 @@ fn scalar(text: &str) -> String {
     if is_plain {
         return text.to_owned();
     }
-    // JSON leaves these as they are, but YAML forbids them or takes them for line ends.
+    // JSON does not escape these characters, but YAML forbids them or treats them as line ends.
     let escaped = |letter: char| match letter {
         '\u{7f}'..='\u{a0}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
             format!("\\u{:04x}", u32::from(letter))

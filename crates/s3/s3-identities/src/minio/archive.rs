@@ -6,7 +6,7 @@ use std::path::Path;
 use flate2::bufread::DeflateDecoder;
 use rawzip::{CompressionMethod, ZipArchive};
 
-/// Of the file, and of all that it unpacks to.
+/// The size limit of the zip file, and also of all its unpacked files together.
 const BYTES_MAX: u64 = 256 << 20;
 
 fn read_bounded(source: impl Read, bytes_max: u64) -> Result<Vec<u8>, String> {
@@ -19,7 +19,7 @@ fn read_bounded(source: impl Read, bytes_max: u64) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The innermost folder, the name and the text of each file.
+/// Returns the innermost folder, the name and the text of each file in the zip file.
 pub(super) fn read(path: &Path) -> Result<Vec<(String, String, String)>, String> {
     let invalid = |error: rawzip::Error| format!("failed to read the zip file: {error}");
     let bytes =

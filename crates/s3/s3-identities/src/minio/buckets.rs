@@ -1,4 +1,4 @@
-//! Converts the metadata of a bucket at MinIO.
+//! Converts the exported metadata of a MinIO bucket to its fields in a manifest.
 
 use s3_policy::PolicyKind;
 use serde_json::{Map, Value, json};
@@ -10,7 +10,7 @@ use crate::manifest::settings::read_xml;
 use crate::manifest::{BucketRules, Setting};
 
 pub(super) const JSON_FILES: [&str; 3] = ["policy.json", "quota.json", "bucket-targets.json"];
-/// A quota counts them here, and MinIO's only the sizes of the objects.
+/// The factor for quotas. An Ozone quota counts all replicas, whereas MinIO's counts only the sizes of the objects.
 const REPLICAS: i64 = 3;
 
 struct Converter<'a> {
@@ -107,7 +107,7 @@ impl Converter<'_> {
                 self.report("its notifications are not moved")
             }
             "replication.xml" => self.report("its replication is not moved"),
-            // The targets only serve the replication.
+            // Nothing is lost with these: the notification file is empty, and the targets only serve replication, which is reported above.
             "notification.xml" | "bucket-targets.json" => {}
             _ => self.report(format!("its {file} is unknown, and not moved")),
         }
@@ -132,7 +132,7 @@ impl Converter<'_> {
         }
     }
 
-    /// A rule deletes data, so it loses only actions, never a part of its filter.
+    /// Converts a lifecycle rule. Unsupported actions are dropped, but never a part of the filter, because the rule would then delete more data.
     fn lifecycle_rule(&mut self, mut rule: Value) -> Option<Value> {
         let id = rule["ID"].as_str().unwrap_or_default().to_owned();
         let elements = rule.as_object_mut()?;

@@ -14,7 +14,7 @@ use crate::times;
 /// The policies that every MinIO has. They are moved only if they are attached.
 const CANNED: [&str; 6] =
     ["consoleAdmin", "diagnostics", "readonly", "readwrite", "tablesAdmin", "writeonly"];
-/// Those that are built in here, each with its only action if that is all it has.
+/// The names of Ozonide's built-in policies, each with its action if the policy allows only that one.
 const BUILT_IN: [(&str, Option<&str>); 5] = [
     ("AmazonS3FullAccess", None),
     ("AmazonS3ReadOnlyAccess", None),
@@ -25,7 +25,7 @@ const BUILT_IN: [(&str, Option<&str>); 5] = [
 
 type Table = Map<String, Value>;
 
-/// The policies of a user or group in a file of mappings.
+/// Returns the names of the policies that an entry in a file of mappings assigns to a user or group.
 fn mapped(mapping: &Value) -> impl Iterator<Item = &str> {
     mapping["policy"]
         .as_str()
@@ -68,7 +68,7 @@ fn is_on(entry: &Value) -> bool {
 
 struct Converter<'a> {
     differences: &'a mut Differences,
-    /// The name here of each policy that has an effect.
+    /// The new name of each MinIO policy that still has an effect, by its original name.
     names: BTreeMap<String, String>,
 }
 

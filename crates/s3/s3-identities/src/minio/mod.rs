@@ -1,6 +1,6 @@
 //! Turns MinIO's exports of its IAM and its bucket metadata into a manifest (`docs/s3/from-minio.md`).
 //!
-//! What means something else here is translated. What cannot be translated is named, and ends up no more permissive than it was.
+//! Whatever has another meaning in Ozonide is translated. Whatever cannot be translated is reported, and ends up no more permissive than it was.
 
 mod archive;
 mod buckets;
@@ -18,7 +18,7 @@ use crate::manifest::export::{fields, filled};
 use crate::manifest::{BucketRules, yaml};
 
 const IAM_FOLDER: &str = "iam-assets";
-/// What differs whatever the policies say.
+/// The differences from MinIO that apply to every export.
 const GENERAL: [&str; 4] = [
     "ListBuckets: a user needs no permission for it here, and sees the buckets that they may use in any way",
     "missing objects: with only s3:ListBucket, reading one reports here that it is missing, where MinIO denies it",
@@ -31,7 +31,7 @@ const GENERAL: [&str; 4] = [
 pub struct Conversion {
     /// YAML with the secrets of all users. The differences are comments in it.
     pub manifest: String,
-    /// Each begins with its subject, such as `policy uploads: `.
+    /// The differences from MinIO. Each begins with its subject, such as `policy uploads: `.
     pub differences: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ struct Differences(Vec<String>);
 
 impl Differences {
     fn add(&mut self, subject: &str, text: impl AsRef<str>) {
-        // A name must not end the comment that it stands in.
+        // Each difference becomes a YAML comment, so a line break in a name must not end it.
         let line = format!("{subject}: {}", text.as_ref())
             .replace(|it: char| it.is_control() || it.is_whitespace(), " ");
         if !self.0.contains(&line) {
@@ -56,7 +56,7 @@ impl Differences {
 /// the exports do not identify.
 ///
 /// # Errors
-/// A file is no such export.
+/// A file cannot be read, or is not such an export.
 pub fn convert(
     exports: &[PathBuf],
     root: Option<&str>,
@@ -90,7 +90,7 @@ fn convert_folders(
 ) -> Result<Conversion, String> {
     root.map(crate::manifest::parse::check_user_name).transpose()?;
     let mut differences = Differences::default();
-    // A bucket can have the name of that folder.
+    // A bucket can have the same name as the IAM folder, so the files are told apart by their names.
     let iam = folders.get_mut(IAM_FOLDER).map(|files| {
         files
             .extract_if(.., |name, _| {
@@ -116,12 +116,12 @@ fn convert_folders(
     Ok(Conversion { manifest, differences })
 }
 
-/// The message has no part of the text, which may hold secrets.
+/// Parses JSON. The error quotes no part of the text, which may contain secrets.
 fn parse_json(name: &str, text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("{name} is not valid JSON: {error}"))
 }
 
-/// A text, or the texts of a list.
+/// Returns a string as a list of one, or the strings in a list.
 fn texts(value: &Value) -> Vec<&str> {
     value
         .as_array()

@@ -1,4 +1,4 @@
-//! Rewrites a policy so that it decides here as it does at MinIO, whose release of January 2025 is the reference.
+//! Rewrites a MinIO policy so that Ozonide makes the same decisions with it. MinIO's release of January 2025 is the reference.
 //!
 //! MinIO authorizes some requests with other actions than AWS, matches a request for a bucket against `BUCKET/`, and applies bucket
 //! policies only to anonymous requests.
@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Differences, texts};
 
-/// Condition keys that both have, but take from different places.
+/// The condition keys that both MinIO and Ozonide have but fill differently, each with the difference.
 const OTHER_SOURCES: [(&str, &str); 2] = [
     ("aws:sourceip", "behind a proxy, it is the proxy's address here"),
     ("aws:principaltype", "its values are AWS's here"),
@@ -60,11 +60,11 @@ fn is_on_object(action: Action) -> bool {
         && ["Object", "Multipart", "Governance"].iter().any(|word| name.contains(word))
 }
 
-/// Whether MinIO applies a statement with these actions to the requests that have `action` here.
+/// Whether MinIO applies a statement with these actions to the requests that Ozonide authorizes with `action`.
 fn governs(actions: &Element<'_>, action: Action, denies: bool) -> bool {
     let has = |action: Action| actions.has_action(action.name());
-    // MinIO lacks these features. They follow the bucket policy, so that they are no way around a limit on it.
-    let beside =
+    // MinIO lacks ACLs, Object Ownership and Block Public Access. They are tied to `PutBucketPolicy`, so that they cannot bypass a restriction of it.
+    let tied_to =
         |other: Action| if denies { has(action) || has(other) } else { has(action) && has(other) };
     match action {
         Action::GetObjectVersion => has(Action::GetObject),
@@ -76,9 +76,9 @@ fn governs(actions: &Element<'_>, action: Action, denies: bool) -> bool {
         Action::PutBucketCORS => has(action) || denies && actions.has_action("s3:DeleteBucketCors"),
         Action::PutBucketAcl
         | Action::PutBucketOwnershipControls
-        | Action::PutBucketPublicAccessBlock => beside(Action::PutBucketPolicy),
+        | Action::PutBucketPublicAccessBlock => tied_to(Action::PutBucketPolicy),
         Action::PutObjectAcl | Action::PutObjectVersionAcl if !denies => {
-            beside(Action::PutBucketPolicy)
+            tied_to(Action::PutBucketPolicy)
         }
         _ => has(action),
     }
@@ -91,7 +91,7 @@ fn without_variables(text: &str) -> String {
     parts.fold(first, |whole, part| whole + "*" + part.split_once('}').map_or("", |(_, rest)| rest))
 }
 
-/// The element of a statement that the translation would skip, although it may limit an Allow or be part of a Deny.
+/// Returns the name of an element that the translation cannot read. Skipping it could widen an Allow or weaken a Deny.
 fn unreadable_part(statement: &Value) -> Option<&str> {
     let Some(elements) = statement.as_object() else { return Some("statement") };
     let is_readable = |name: &str, value: &Value| match name {
@@ -106,7 +106,7 @@ fn unreadable_part(statement: &Value) -> Option<&str> {
     elements.iter().find(|(name, value)| !is_readable(name, value)).map(|(name, _)| name.as_str())
 }
 
-/// Whether a service account has all rights of its user. MinIO then writes no policy, or one without statements.
+/// Whether a policy is missing or has no statements. MinIO writes this for a service account that has all permissions of its user.
 pub(super) fn is_absent(policy: &Value) -> bool {
     let is_idle = |(name, value): (&String, &Value)| match name.as_str() {
         "Version" | "ID" | "Id" => true,
@@ -116,7 +116,7 @@ pub(super) fn is_absent(policy: &Value) -> bool {
     policy.is_null() || policy.as_object().is_some_and(|it| it.iter().all(is_idle))
 }
 
-/// Whether `mc anonymous set` could have written a statement. It then gives a user nothing that they lack without a signature.
+/// Whether `mc anonymous set` could have written a statement. Such a statement gives a user nothing that they could not get anonymously.
 fn is_canned(statement: &Value) -> bool {
     let actions = Element::read(statement, "Action");
     let conditions = statement["Condition"].as_object().into_iter().flat_map(Map::values);
@@ -131,12 +131,13 @@ fn is_canned(statement: &Value) -> bool {
 struct Translator<'a> {
     subject: &'a str,
     kind: PolicyKind<'a>,
-    /// Such a bucket policy gets no further condition or action, which `mc anonymous set none` would leave in force.
+    /// Whether `mc anonymous set` could have written this bucket policy.
+    /// No condition or action is then added, because `mc anonymous set none` would not remove it.
     is_canned: bool,
     differences: &'a mut Differences,
 }
 
-/// `None` if the policy has no effect here. `subject` names it in the differences.
+/// Translates a policy, or returns `None` if it has no effect in Ozonide. `subject` names the policy in the `differences`.
 pub(super) fn translate(
     policy: &Value,
     subject: &str,
@@ -180,7 +181,7 @@ pub(super) fn denying_all() -> Value {
     document(vec![json!({"Effect": "Deny", "Action": "*", "Resource": "*"})])
 }
 
-/// Whether MinIO lists buckets to a key with this translated policy, although it lacks the action for that.
+/// Whether MinIO would list buckets for a key with this translated policy, although the policy lacks `s3:ListAllMyBuckets`.
 pub(super) fn needs_bucket_listing(policy: &Value) -> bool {
     let allowing =
         policy["Statement"].as_array().into_iter().flatten().filter(|it| it["Effect"] == "Allow");
@@ -209,7 +210,7 @@ impl Translator<'_> {
         checked.map(drop).map_err(|error| error.replace(" (statement 1)", ""))
     }
 
-    /// A statement without a condition of its own.
+    /// Builds a statement without the original's conditions. In a bucket policy that is not canned, it is limited to anonymous requests.
     fn plain(
         &self,
         denies: bool,
@@ -322,7 +323,7 @@ impl Translator<'_> {
                 path.split_once('/').map_or((path, None), |(name, key)| (name, Some(key)));
             let mut own = vec![(*resource).to_owned()];
             if self.bucket().is_none() && has_bucket_actions {
-                // Such a name would match objects too, and never the bucket with its slash.
+                // A bucket pattern with an inner wildcard would match objects too, and never matches `BUCKET/`, as MinIO names a bucket.
                 let is_inexact = name.contains('*') && !name.ends_with('*');
                 let covers_bucket = key.is_some_and(|key| key.chars().all(|it| it == '*'));
                 if is_inexact && (covers_bucket || key.is_none()) {
@@ -377,7 +378,8 @@ impl Translator<'_> {
         Some(statement)
     }
 
-    /// At MinIO, `s3:PutObject` is enough for them. Granting the action would also let the caller change the tags of other objects.
+    /// Reports that uploads with tags need `s3:PutObjectTagging`, whereas at MinIO `s3:PutObject` is enough.
+    /// The action is not added, because it would also let the caller change the tags of other objects.
     fn report_tagged_uploads(&mut self, statements: &[Value]) {
         let differs = |statement: &Value| {
             let actions = Element::read(statement, "Action");
@@ -391,7 +393,7 @@ impl Translator<'_> {
     }
 }
 
-/// The patterns that mean here what they meant, and the remaining actions by name.
+/// Returns the actions of a translated statement: the original patterns whose meaning is unchanged, and the remaining actions by name.
 fn action_names(
     original: &Element<'_>,
     governed: &[Action],
@@ -410,7 +412,7 @@ fn action_names(
             names.push(action.name().to_owned());
         }
     }
-    // MinIO's order is random.
+    // MinIO exports actions in random order, so they are sorted for a stable result.
     names.sort_unstable();
     names
 }

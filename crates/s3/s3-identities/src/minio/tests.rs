@@ -3,7 +3,7 @@ use s3_policy::PolicyKind;
 use super::*;
 use crate::manifest::tests::NoRules;
 
-/// The statement as it is here, and the differences.
+/// Translates one MinIO statement, and returns the result with the reported differences.
 fn translated(effect: &str, actions: &[&str], resource: &str, condition: Value) -> (Value, String) {
     let statement = json!({"Effect": effect, "Action": actions, "Resource": [format!("arn:aws:s3:::{resource}")], "Condition": condition});
     let mut differences = Differences::default();

@@ -64,7 +64,7 @@ fn absent_variable(pattern: &Pattern, place: Place, callers: &[Caller]) -> Optio
     Some(format!("the variable {key} has no value for {}", list(callers)))
 }
 
-/// Why no request of the callers has this value.
+/// Returns the reason if no request of these callers can match this value of a condition.
 fn impossible_value(
     condition: &Condition,
     value: &Pattern,
@@ -126,7 +126,7 @@ fn can_compare(kind: Kind, key: &str, row: &Key) -> bool {
     }
 }
 
-/// Checks what does not depend on the statement.
+/// Checks the operator and the values of a condition, independently of the statement that contains it.
 fn check_form(condition: &Condition, row: &Key) -> Result<(), String> {
     let Condition { operator, key, kind, if_exists, values, .. } = condition;
     if *kind == Kind::Null && operator != "Null" {
@@ -174,8 +174,8 @@ fn check_form(condition: &Condition, row: &Key) -> Result<(), String> {
             Kind::Like
                 if key == "aws:sourceip"
                     && (value.is_empty()
-                        || value.contains(|it: char| {
-                            !it.is_ascii_hexdigit() && !".:*?".contains(it)
+                        || value.contains(|letter: char| {
+                            !letter.is_ascii_hexdigit() && !".:*?".contains(letter)
                         })) =>
             {
                 "matches no IP address"

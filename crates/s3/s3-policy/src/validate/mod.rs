@@ -38,9 +38,9 @@ pub enum PolicyKind<'a> {
     User,
     /// A role or its session.
     Role,
-    /// Whatever it will be attached to: it must be valid for users or for roles.
+    /// A named policy, which must be valid for users or for roles.
     Named,
-    /// It says who may assume a role.
+    /// A trust policy, which says who may assume a role.
     Trust,
 }
 
@@ -98,7 +98,7 @@ pub fn validate_policy(text: &str, kind: PolicyKind<'_>) -> Result<String, Strin
     Ok(review(text, kind)?.0)
 }
 
-/// Returns what a policy probably does not do as its author expects. For a stored policy that would be rejected today, that is the error.
+/// Returns the ways in which a policy probably does not do what its author expects. For a stored policy that fails validation, returns that error.
 pub fn warnings(text: &str, kind: PolicyKind<'_>) -> Vec<String> {
     review(text, kind).map_or_else(|error| vec![error], |(_, findings)| findings.0)
 }

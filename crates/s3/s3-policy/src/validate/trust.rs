@@ -11,7 +11,7 @@ use crate::statement::Statement;
 use crate::trust::{self, ASSUME_ROLE, ASSUME_ROLE_WITH_WEB_IDENTITY, TAG_SESSION, TrustPolicy};
 use crate::{claims, fits, keys, principal, roles};
 
-/// Accepted for policies that were written for AWS; no request has it.
+/// An action that is accepted for the sake of policies written for AWS, although no request has it.
 const SET_SOURCE_IDENTITY: &str = "sts:SetSourceIdentity";
 
 /// Validates a trust policy, and returns the text to store.
@@ -47,7 +47,8 @@ fn statement(statement: &Statement, json: &Value, findings: &mut Findings) -> Re
     if let Some(value) = statement.patterns().find(|it| it.has_unknown_variable(Place::Trust)) {
         return Err(format!("{} has a malformed or unsupported policy variable", value.source()));
     }
-    // A Deny of `*` is for the tokens of all providers, and a role has the claims of the token that has assumed it.
+    // A Deny of `*` or of a role may use any provider's claims:
+    // `*` covers the tokens of all providers, and a role has the claims of the token that has assumed it.
     let is_of_providers = statement.allows || entries.iter().all(|it| it.0 == "Federated");
     let is_foreign = |key: &&str| {
         claims::claim_in(key).is_some()
@@ -94,7 +95,7 @@ fn actions(statement: &Statement, has_providers: bool, has_others: bool) -> Resu
     let patterns = &statement.actions.patterns;
     let known = [ASSUME_ROLE, ASSUME_ROLE_WITH_WEB_IDENTITY, TAG_SESSION, SET_SOURCE_IDENTITY];
     if let Some(other) =
-        patterns.iter().find(|it| !known.iter().any(|known| matches(it.source(), known)))
+        patterns.iter().find(|pattern| !known.iter().any(|known| matches(pattern.source(), known)))
     {
         return Err(format!("Policy has invalid action: {}", other.source()));
     }
@@ -103,7 +104,7 @@ fn actions(statement: &Statement, has_providers: bool, has_others: bool) -> Resu
     let (of_others, of_providers) = (has(ASSUME_ROLE), has(ASSUME_ROLE_WITH_WEB_IDENTITY));
     let applies = match statement.allows || is_for_all {
         true => of_others && has_others || of_providers && (has_providers || is_for_all),
-        // A Deny must stop each of its principals.
+        // A Deny must name an action for each kind of principal that it lists, or it would not stop them all.
         false => (of_others || !has_others) && (of_providers || !has_providers),
     };
     if applies || has(TAG_SESSION) && !of_others && !of_providers {
@@ -116,7 +117,7 @@ fn actions(statement: &Statement, has_providers: bool, has_others: bool) -> Resu
     ))
 }
 
-/// Whether the condition excludes some tokens of the provider by what the provider has signed.
+/// Whether the condition excludes some tokens of the provider by a value that the provider has signed.
 fn restricts(condition: &Condition, provider: &str) -> bool {
     let is_signed = match claims::claim_of(provider, &condition.key) {
         Some(claim) => claim != "iss",

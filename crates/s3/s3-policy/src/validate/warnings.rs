@@ -3,7 +3,7 @@
 use crate::statement::Statement;
 use crate::{ARN, AccessRequest, Context, fits, foreign};
 
-/// The actions on a bucket that open or delete its objects.
+/// The actions on a bucket with which a caller can expose, delete or list its objects.
 const POWERFUL: [&str; 3] = ["s3:PutBucketPolicy", "s3:PutLifecycleConfiguration", "s3:ListBucket"];
 
 /// The warnings about one of the `statements` of a policy.
@@ -17,13 +17,13 @@ pub(super) fn of(statement: &Statement, statements: &[Statement]) -> Vec<String>
     }
     let patterns = resources.patterns.iter().filter(|_| !resources.all_but);
     for objects in patterns.map(|it| it.source()) {
-        // MinIO lets `BUCKET/*` cover the bucket too.
+        // A policy from MinIO may rely on `BUCKET/*` covering the bucket itself, which it does only there.
         let bucket =
             objects.strip_suffix("/*").filter(|it| it.starts_with(ARN) && !it.contains('/'));
         let Some(bucket) = bucket else { continue };
         let is_missed = |action: &&str| {
-            let is_covered = |it: &Statement| {
-                it.allows == *allows && has_action(it, action) && covers(it, bucket)
+            let is_covered = |other: &Statement| {
+                other.allows == *allows && has_action(other, action) && covers(other, bucket)
             };
             has_action(statement, action) && !statements.iter().any(is_covered)
         };
@@ -45,7 +45,7 @@ fn has_action(statement: &Statement, action: &str) -> bool {
     statement.actions.include(&action.to_ascii_lowercase(), &question)
 }
 
-/// `bucket` is an ARN as a policy has it, with its wildcards and variables.
+/// Whether a statement's resources cover a bucket. `bucket` is an ARN as a policy has it, with its wildcards and variables.
 fn covers(Statement { resources, .. }: &Statement, bucket: &str) -> bool {
     resources.patterns.iter().any(|it| fits(it.source(), bucket)) != resources.all_but
 }

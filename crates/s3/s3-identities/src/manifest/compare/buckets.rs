@@ -1,4 +1,4 @@
-//! Compares buckets.
+//! Compares the buckets of two states, and schedules the changes of their owners, quotas, links and settings.
 
 use om_proto::s3::{VERSIONING, VERSIONS_SUSPENDED};
 use ozone_client::QUOTA_RESET;
@@ -19,7 +19,7 @@ fn blocks(properties: &Properties) -> Vec<&'static str> {
     BLOCKS.into_iter().filter(|name| value == "true" || value[name] == "true").collect()
 }
 
-/// What the policy, the ACL and the notifications give to others. A new bucket reports only this.
+/// Returns how changes of the policy, the ACL and the notifications affect the access of others. For a new bucket, only this effect is reported.
 fn sharing_effect(old: &Properties, new: &Properties) -> Effect {
     let mut effect = document_effect(old.get(POLICY), new.get(POLICY));
     let (before, after) = (acl::grants(old), acl::grants(new));
@@ -38,7 +38,7 @@ fn sharing_effect(old: &Properties, new: &Properties) -> Effect {
     effect
 }
 
-/// What to send to turn `old` into `new`.
+/// Returns the properties to send to turn `old` into `new`. An empty value removes a property.
 fn difference(old: &Properties, new: &Properties) -> Properties {
     let changed = pairs(old, new).filter(|(_, old, new)| old != new);
     changed.map(|(name, _, new)| (name.to_owned(), new.cloned().unwrap_or_default())).collect()
@@ -195,7 +195,7 @@ impl Comparison<'_> {
         effect
     }
 
-    /// `base` with the restrictions of `other` too.
+    /// Returns `base` with the restrictions of `other` added: its Deny statements, its Block Public Access settings, and its limits on ACLs.
     fn fenced(&self, bucket: &str, base: &Properties, other: &Properties) -> Properties {
         let mut fenced = base.clone();
         let [own, others] = [base, other].map(|it| it.get(POLICY).map(String::as_str));

@@ -1,4 +1,4 @@
-//! Compares what admits a caller: access keys and providers.
+//! Compares the means by which callers authenticate: access keys and OpenID Connect providers.
 
 use om_proto::identity::{AccessKey, Action, KeyChange, Provider};
 
@@ -8,7 +8,7 @@ use crate::manifest::state::{Key, User};
 use crate::manifest::statements::Effect;
 use crate::times;
 
-/// Stands in for the audiences of a provider while it has none, since an empty list accepts all.
+/// A placeholder audience for a provider that must temporarily accept no token. An empty list would accept every audience.
 const NO_AUDIENCE: &str = "ozone-admin-apply-in-progress";
 
 fn wire(user: &str, id: &str, key: &Key) -> AccessKey {
@@ -23,7 +23,7 @@ fn wire(user: &str, id: &str, key: &Key) -> AccessKey {
     }
 }
 
-/// Names a limit that is removed or replaced, as the end of a line.
+/// Returns the end of a change's description if a restricting field is removed or replaced, and otherwise an empty string.
 fn lifted(field: &str, old: Option<&String>, new: Option<&String>) -> String {
     match (old, new) {
         (Some(_), None) => format!(", and remove its {field}"),
@@ -32,7 +32,7 @@ fn lifted(field: &str, old: Option<&String>, new: Option<&String>) -> String {
     }
 }
 
-/// The end of the line that describes a change of a key's limits, and its effect.
+/// Compares the expiry and the policy of a key. Returns the end of the change's description, and its effect.
 fn limit_changes(old: &Key, new: &Key) -> (String, Effect) {
     let (text, expiry) = match (old.expires, new.expires) {
         (Some(_), None) => {
@@ -77,7 +77,7 @@ fn provider_difference(old: &Provider, new: &Provider) -> (String, Effect) {
         match (field, new) {
             _ if old == new => {}
             ("policy-claim" | "role", None) => effect.narrows = true,
-            // The role's trust policy still decides.
+            // Setting a default role widens nothing, because the role's trust policy still decides.
             ("role", Some(_)) => {}
             ("policy-claim", Some(claim)) => effect
                 .widenings
@@ -101,7 +101,7 @@ pub fn provider_changes(old: &Provider, new: &Provider) -> Report {
 }
 
 impl Comparison<'_> {
-    /// `has_other_rights` says whether what the keys may do changes too.
+    /// Schedules the changes of a user's access keys. `has_other_rights` says whether the permissions of the keys change too.
     pub(super) fn keys(
         &mut self,
         user: &str,
@@ -133,7 +133,7 @@ impl Comparison<'_> {
             };
             let store = Step::Identity(Action::CreateKey(wire(user, id, new)));
             let Some(old) = old else {
-                // The OM creates no key disabled.
+                // The OM cannot create a key in the disabled state, so the key has a random secret until it has been disabled.
                 if new.is_disabled {
                     self.add_part(subject, Stage::Admit, Step::LockKey(wire(user, id, new)));
                     self.add_part(subject, Stage::Admit, switch(true));
@@ -162,7 +162,7 @@ impl Comparison<'_> {
                         .and(Effect::widening("another secret works"))
                         .and(Effect::narrowing());
                 }
-                // The old secret and limits must not meet the new rights, nor the new ones the old rights.
+                // The old secret and limits must never be combined with the new permissions, nor the new ones with the old permissions.
                 if effect.widens() && effect.narrows && has_other_rights {
                     self.add_precaution(subject, Stage::Fence, Step::LockKey(wire(user, id, old)));
                 }

@@ -1,4 +1,4 @@
-//! Lays a manifest's buckets over the current ones. No bucket is ever removed, only a link.
+//! Computes the wanted buckets from a manifest and the current ones. Links can be removed, but real buckets never are.
 
 use om_proto::BucketLayoutProto;
 use om_proto::s3::{VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED};
@@ -13,7 +13,7 @@ use crate::manifest::{Bucket, Mode, Place, Properties, Setting, Stated, state};
 const ON_LINK: &str =
     "the bucket is a link; set versioning, a quota, a policy and other settings on its source";
 
-/// What the OM demands of a new bucket for S3, beyond the rules for all layouts that the parser has checked.
+/// Checks the OM's rules for the name of a new S3 bucket. The parser has checked only the rules that hold for all layouts.
 fn check_new_name(name: &str) -> Result<(), String> {
     match (3..=63).contains(&name.len()) && !name.contains('_') {
         true => Ok(()),
@@ -75,10 +75,10 @@ impl Resolver<'_> {
             new.source.clone_from(&stated.source);
         }
         let prunes = self.prunes && new.source.is_none();
-        // An owner is compared with short names.
+        // The owner is stored as a short name, because it is compared with the short names of callers.
         new.owner = stated.owner.as_deref().map(self.context.short_name).or(new.owner);
         if stored.is_none() && new.owner.is_none() {
-            // The bucket would otherwise belong to the caller, also when that is no administrator any more.
+            // The bucket would otherwise belong to the caller, even after the caller has ceased to be an administrator.
             new.owner = self.state.account_owner().cloned();
         }
         new.quota_bytes = stated.quota_bytes.applied_to(new.quota_bytes);
@@ -103,7 +103,7 @@ impl Resolver<'_> {
         let has_lock = properties.contains_key(Setting::ObjectLock.property());
         let versioning = match stated.is_versioned.or(has_lock.then_some(true)) {
             Some(false) if has_lock => return Err(place.mistake("Object Lock requires versioning")),
-            // Versions exist, so S3 has no way back to a bucket without versioning.
+            // As in S3, versioning can only be suspended once it has been enabled, because versions may exist.
             Some(false) => properties.get(VERSIONING).map(|_| VERSIONS_SUSPENDED),
             wanted => wanted.map(|_| VERSIONS_ON),
         };
@@ -192,7 +192,7 @@ impl Resolver<'_> {
             .map_or(Ok(()), |(kind, name)| Err(format!("{kind} {name} does not exist")))
     }
 
-    /// Finds a mistyped owner or principal, as the gateway does.
+    /// Whether a user or role does not exist. Like the gateway's check, this finds a mistyped owner or principal.
     fn is_missing(&self, kind: &str, name: &str) -> bool {
         match kind {
             "role" => !self.state.roles.contains_key(name),
@@ -205,7 +205,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// Buckets name users and roles as text, so a later one of that name would get their rights.
+    /// Warns of removed users and roles that a bucket still names. Buckets store the name as text, so a later user or role of that name would get the access.
     pub(super) fn warn_of_removed_principals(&mut self) {
         for (bucket, stored) in &self.state.buckets {
             for (kind, name) in principals(stored) {

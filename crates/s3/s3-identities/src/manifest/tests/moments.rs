@@ -1,4 +1,4 @@
-//! Applies random manifests to a model of the cluster, one request at a time, and judges every moment with the real policies.
+//! Applies random manifests to a model of the cluster, and checks with the real policy engine what is allowed after each single request.
 
 use std::collections::BTreeSet;
 
@@ -258,7 +258,7 @@ fn no_moment_allows_more_than_either_state_and_every_widening_is_reported() {
                 "seed {seed}, at {}: {excess:?}\n{first}\n{second}",
                 scheduled.subject
             );
-            // The next run finishes one that was interrupted here.
+            // The next run must finish a run that was interrupted at this point.
             if random.below(20) == 0 {
                 let resumed = applied(&second.to_string(), &state, Mode::Prune).unwrap();
                 let mut rest = state.clone();
