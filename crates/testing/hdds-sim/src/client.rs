@@ -259,9 +259,9 @@ impl World {
     /// A leader has applied an entry.
     pub fn answer(&mut self, node: usize, group: GroupId, at: TermIndex, reply: Option<Bytes>) {
         let mut writings = self.writers.iter_mut().filter_map(|writer| writer.replicated.as_mut());
-        let is_waiting = |it: &&mut Writing| {
-            (it.group, it.leader.0) == (group, node)
-                && it.sent.first().is_some_and(|sent| sent.0 == at)
+        let is_waiting = |writing: &&mut Writing| {
+            (writing.group, writing.leader.0) == (group, node)
+                && writing.sent.first().is_some_and(|sent| sent.0 == at)
         };
         let Some(writing) = writings.find(is_waiting) else { return };
         let (block, (_, commits)) = (writing.block, writing.sent.remove(0));

@@ -211,7 +211,10 @@ impl Disk {
     pub fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         let (inode, (old, old_name), (new, new_name)) =
             (self.resolve(from)?, self.locate(from)?, self.locate(to)?);
-        if self.resolve(to).is_ok_and(|it| self.entries(it).is_ok_and(|all| !all.is_empty())) {
+        if self
+            .resolve(to)
+            .is_ok_and(|target| self.entries(target).is_ok_and(|all| !all.is_empty()))
+        {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }
         self.change_names(vec![

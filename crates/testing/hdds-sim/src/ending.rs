@@ -45,10 +45,10 @@ impl World {
             self.nodes[number].process.iter().for_each(|process| process.scan());
         }
         // A place for each replica, and one to move one to.
-        let is_in_service = |it: &&crate::world::Node| {
+        let is_in_service = |node: &&crate::world::Node| {
             let at_scm =
-                self.scms.core().nodes.get(it.id).map_or(it.operational, |it| it.operational);
-            !it.is_lost && [it.operational, at_scm] == [OperationalState::InService; 2]
+                self.scms.core().nodes.get(node.id).map_or(node.operational, |it| it.operational);
+            !node.is_lost && [node.operational, at_scm] == [OperationalState::InService; 2]
         };
         for _ in self.nodes.iter().filter(is_in_service).count()..if self.is_erasure_coded {
             6
@@ -201,10 +201,10 @@ impl World {
         // Nothing can be repaired from a replica that is corrupt or gone.
         let best = container.replicas.iter().map(|it| it.sequence.max(it.tail)).max().unwrap_or(0);
         let best_term = container.replicas.iter().map(|it| it.log_term).max().unwrap_or(0);
-        let has_source = container.replicas.iter().any(|it| {
-            it.state != ReplicaState::Unhealthy
-                && (it.tail == 0 || it.log_term == best_term)
-                && it.sequence.max(it.tail) >= best.max(container.sequence)
+        let has_source = container.replicas.iter().any(|replica| {
+            replica.state != ReplicaState::Unhealthy
+                && (replica.tail == 0 || replica.log_term == best_term)
+                && replica.sequence.max(replica.tail) >= best.max(container.sequence)
         });
         let (is_whole, has_source) = match container.replication {
             ReplicationConfig::Ec(ec) => {

@@ -21,10 +21,10 @@ impl World {
 
     fn choose_closed_container(&mut self) -> Option<ContainerId> {
         let containers = self.scms.core().ledger.containers_from(ContainerId(0));
-        let closed = containers.filter(|it| {
-            it.state == ContainerState::Closed
-                && matches!(it.replication, ReplicationConfig::Ec(_))
-                && self.oracle.blocks_of(it.id).next().is_some()
+        let closed = containers.filter(|container| {
+            container.state == ContainerState::Closed
+                && matches!(container.replication, ReplicationConfig::Ec(_))
+                && self.oracle.blocks_of(container.id).next().is_some()
         });
         self.random.choose(closed.map(|it| it.id))
     }

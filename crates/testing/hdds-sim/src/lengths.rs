@@ -1,5 +1,5 @@
-//! What readers and snapshots of hsynced files rely on: a member that gives the length of a block includes each acknowledged
-//! commit that its log has.
+//! Checks what readers and snapshots of hsynced files rely on:
+//! if a datanode reports the length of a block, that length includes every acknowledged commit in its Raft log.
 
 use container_store::{Code, ReplicaState};
 use hdds_proto::datanode::DatanodeBlockId;
@@ -20,7 +20,7 @@ impl World {
     }
 }
 
-/// 0 if the datanode denies the block; `None` if it gives no length.
+/// Returns the length that a datanode reports for a block: 0 if it claims not to have the block, and `None` if it declines to report a length.
 fn length_if_due(process: &Process, (id, local_id): BlockKey, commit: Commit) -> Option<usize> {
     let store = &process.store;
     let progress = |group| process.members.get(&group).map(|member| member.progress());

@@ -353,8 +353,9 @@ impl World {
     pub fn acknowledge(&mut self, key: BlockKey, len: usize, group: GroupId, at: TermIndex) {
         let has_logged = |node: &usize| {
             let member = self.nodes[*node].process.as_ref().and_then(|it| it.members.get(&group));
-            member.is_some_and(|it| {
-                it.durable() >= Some(at.index) && it.core.term_at(at.index) == Some(at.term)
+            member.is_some_and(|raft_member| {
+                raft_member.durable() >= Some(at.index)
+                    && raft_member.core.term_at(at.index) == Some(at.term)
             }) && !self.oracle.unreliable.contains(node)
         };
         let holders: BTreeMap<_, _> =

@@ -35,7 +35,7 @@ pub fn rules(random: &mut Random) -> Rules {
 }
 
 impl World {
-    /// One of three datanodes is silent or full for long. Meanwhile SCM and a second datanode fail and come back.
+    /// One of three datanodes is unreachable or full for a long time. Meanwhile SCM and a second datanode fail and come back.
     pub fn lose_one_of_three(&mut self) {
         self.start_cluster(3);
         let absent = self.random.below(3);
@@ -74,7 +74,7 @@ impl World {
         self.keep_writing_until(REPAIR_MAX, |world| world.check_replicated(&containers));
     }
 
-    /// A datanode is decommissioned just after another has fallen silent.
+    /// A datanode is decommissioned just after another has become unreachable.
     pub fn decommission_beside_silent_node(&mut self) {
         let count = 5 + self.random.below(2);
         self.start_cluster(count);
@@ -130,7 +130,7 @@ impl World {
         hardware.disks.iter_mut().skip(1).for_each(|disk| disk.is_full = is_full);
     }
 
-    /// Returns when the datanode starts again.
+    /// Cuts the power of a datanode, and runs the simulation until it starts again.
     pub fn cut_power_and_wait(&mut self, node: usize) {
         let duration = self.random.within(SECOND..=80 * SECOND);
         self.blow_fuse(
@@ -142,7 +142,7 @@ impl World {
             self.run(SECOND / 2);
         }
         self.run(duration);
-        // One datanode alone must not acknowledge anything.
+        // One datanode alone must not acknowledge anything, so this time does not count as a stall.
         self.oracle.progress_at = self.now;
     }
 
@@ -151,7 +151,7 @@ impl World {
         let ledger = &self.scms.core().ledger;
         let is_closed =
             |id| ledger.container(id).is_some_and(|it| it.state == ContainerState::Closed);
-        // Half of them stay, to be replicated later.
+        // Half of the blocks are kept, so that there is something to replicate later.
         let blocks: Vec<_> =
             self.oracle.finished_blocks().filter(|it| is_closed(it.0)).step_by(2).collect();
         let mut is_accepted = false;
@@ -173,7 +173,7 @@ impl World {
         });
     }
 
-    /// Each container with acknowledged blocks has three replicas in service: all open, or closed and complete.
+    /// Checks that each container with acknowledged blocks has three replicas in service: all open, or closed and complete.
     fn check_replicated(&self, containers: &[ContainerId]) -> Pending {
         let core = self.scms.core();
         let used = containers.iter().filter(|id| self.oracle.blocks_of(**id).next().is_some());
@@ -199,7 +199,7 @@ impl World {
         });
     }
 
-    /// Runs until `check` holds, which it must within `limit`. Blocks must be acknowledged all the while.
+    /// Runs until `check` holds, which it must within `limit`. Throughout, blocks must keep being acknowledged.
     pub fn keep_writing_until(
         &mut self,
         limit: Millis,

@@ -17,9 +17,9 @@ use crate::world::World;
 
 /// The size of a small disk, most of which other software uses.
 pub const CAPACITY_BYTES: u64 = 2 << 20;
-/// The manual's 2 %, below which a disk gets no new blocks.
+/// The free space below which a disk gets no new blocks: 2 %, as the manual states.
 const MINIMUM_BYTES: u64 = CAPACITY_BYTES / 50;
-/// What blocks must leave to Raft logs and databases.
+/// The free space that blocks must always leave to Raft logs and databases.
 const FLOOR_BYTES: u64 = MINIMUM_BYTES / 4;
 /// The longest time that the clients take to fill the disks.
 const FILLING_MAX: Millis = 900 * SECOND;
@@ -29,7 +29,7 @@ pub fn rules(random: &mut Random) -> Rules {
     Rules { block_bytes: BLOCK_BYTES_MAX, ..crate::progress::rules(random) }
 }
 
-/// The archive of a replica. It arrives so slowly that its target measures its disks meanwhile.
+/// The tar archive of a replica. It models a transfer so slow that the target datanode measures its disks during it.
 pub struct SlowArchive<'a>(pub &'a [u8], pub &'a ContainerStore);
 
 impl Read for SlowArchive<'_> {
@@ -43,7 +43,7 @@ impl Read for SlowArchive<'_> {
 }
 
 impl World {
-    /// The smallest cluster for its replication is filled and emptied twice, with a fault each time that it is full.
+    /// Fills and empties the smallest possible cluster for the replication config twice, and may inject a fault each time that it is full.
     pub fn fill_small_disks(&mut self) {
         let count = self.replication().required_nodes();
         self.add_nodes_and_writers(count);
@@ -55,7 +55,7 @@ impl World {
         }
         self.run(15 * SECOND);
         if !self.is_erasure_coded && self.random.percent(50) {
-            // It imports what it has missed while the clients fill its disks.
+            // The absent datanode later imports the replicas that it has missed, while the clients fill its disks.
             let (absent, duration) = (self.random.below(count), self.random.within(5..=40));
             self.nodes[absent].isolated_until = [self.now + duration * SECOND; 2];
             self.run(duration * SECOND);
@@ -111,7 +111,8 @@ impl World {
         self.oracle.progress_at = self.now;
         self.keep_writing_until(FILLING_MAX, |world| {
             let free = world.free_bytes();
-            let has_full_node = free.iter().any(|it| it.iter().all(|it| *it <= MINIMUM_BYTES));
+            let has_full_node =
+                free.iter().any(|disks| disks.iter().all(|it| *it <= MINIMUM_BYTES));
             match world.check_space() {
                 Err(_) if has_full_node => Ok(()),
                 _ => Err(format!("the disks do not fill up: {free:?} bytes are free")),
@@ -119,7 +120,7 @@ impl World {
         });
     }
 
-    /// The clients write as block volumes or the checkpoints of an archive do, until that is rejected too.
+    /// Lets the clients write into the reserved space, as block volumes and the checkpoints of an archive do, until that is rejected too.
     fn exhaust_reserve(&mut self) {
         let marks = [("reserve", "most"), ("reserve", "half"), (archive::SERVICE_KEY, "")];
         let (key, value) = *self.random.pick(&marks);
@@ -145,7 +146,7 @@ impl World {
         }
     }
 
-    /// A datanode that has just measured its disks must not take them for fuller than they are.
+    /// Checks that a datanode which has just measured its disks does not count less free space than they have.
     pub fn audit_free_space(&mut self, node: usize) {
         let store = self.process(node).store.clone();
         for volume in store.volumes() {

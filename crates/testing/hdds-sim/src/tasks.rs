@@ -56,7 +56,10 @@ impl Transport for Wire {
         let address = address.expect("datanodes have IPv4 addresses");
         let (caller, response) = oneshot::channel();
         self.calls.lock().push(DatanodeRequest { from: self.from, address, request, caller });
-        Box::pin(response.map(|it| it.unwrap_or_else(|_| Err("the run has ended".to_owned()))))
+        Box::pin(
+            response
+                .map(|received| received.unwrap_or_else(|_| Err("the run has ended".to_owned()))),
+        )
     }
 }
 

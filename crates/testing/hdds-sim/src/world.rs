@@ -364,7 +364,7 @@ impl World {
                 let store = &self.process(node).store;
                 let replica = store.get(container).filter(|it| !it.accepts_writes());
                 // What it finds is reported.
-                drop(replica.map(|it| store.scan_data(&it, &|_| true)));
+                drop(replica.map(|replica| store.scan_data(&replica, &|_| true)));
             }
         }
     }
@@ -376,8 +376,9 @@ impl World {
         }
         self.audit(node);
         let members = self.process(node).members.iter_mut();
-        let outputs: Vec<_> =
-            members.flat_map(|(group, it)| it.outputs.drain(..).map(|it| (*group, it))).collect();
+        let outputs: Vec<_> = members
+            .flat_map(|(group, member)| member.outputs.drain(..).map(|it| (*group, it)))
+            .collect();
         for (group, output) in outputs {
             match output {
                 Output::Send(peer, packet) => {

@@ -1,6 +1,6 @@
 //! The commands with which a test injects faults. `tests/lockstep/control.py` sends them as a system call that Linux does not have.
 //!
-//! The call takes the words with a zero between them, their length, and a buffer for the response or the error with its length.
+//! The call has four arguments: the command's words, separated by zero bytes; their length; a buffer for the response or the error; and its length.
 
 use std::error::Error;
 use std::fmt::Write;
@@ -18,9 +18,9 @@ use crate::world::tcp::Loss;
 use crate::world::{MachineId, Pid, World};
 
 pub const SYSTEM_CALL: i64 = 0x10c5;
-/// Above those that the kernel gives to file systems without a device.
+/// The minor device number from which simulated disks count. It is above those that the kernel gives to file systems without a device.
 const FIRST_DISK_MINOR: u32 = 100_000;
-/// So many fit into the caller's buffer.
+/// The number of connections that `backlogs` lists at most, so that the response fits into the caller's buffer.
 const BACKLOGS_MAX: usize = 500;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;

@@ -20,7 +20,7 @@ const TRACE: &CStr = c"LOCKSTEP_TRACE";
 const LIBRARY: &CStr = c"LOCKSTEP_LIBRARY";
 /// With restartable sequences, glibc would learn the real number of the core.
 const TUNABLES: &str = "glibc.pthread.rseq=0";
-/// It lets the parent set a breakpoint before the program does anything.
+/// The virtual time that loading a program takes. The delay lets the parent set a breakpoint before the program does anything.
 const LOAD_DURATION: Nanos = 10 * MILLISECOND;
 
 pub struct Settings {
@@ -58,7 +58,7 @@ pub extern "C" fn join_run() {
     handler::start_trapping();
 }
 
-/// The process becomes the supervisor, and this returns in its child.
+/// Starts a run. The calling process becomes the supervisor, and this function returns only in its child.
 fn begin_run() {
     let first = kernel::fork_before_main();
     assert!(first >= 0, "failed to start the first process");
@@ -71,7 +71,7 @@ fn begin_run() {
     turn::reset(0);
 }
 
-/// The thread has kept the turn during `execve`, which has ended the other threads and closed descriptors.
+/// Updates the world after `execve`, which has ended the other threads and closed descriptors. The calling thread has kept the turn meanwhile.
 fn finish_exec() {
     let pid: Pid = std::process::id().cast_signed();
     descriptors::forget_closed();
@@ -87,7 +87,7 @@ fn finish_exec() {
     shared::turn().tid.store(pid, SeqCst);
 }
 
-/// Takes the library's variables out of an environment, and returns those with which a new program joins the run.
+/// Removes the library's variables from an environment, and returns their replacements, with which a new program joins the run.
 pub fn inherited_variables(environment: &mut Vec<&CStr>) -> Vec<CString> {
     let Settings { world, library, .. } = *settings();
     let lists = [

@@ -14,10 +14,10 @@ use crate::world::Pid;
 /// The exit code of a run in which the library has failed (`EX_SOFTWARE`).
 const FAILED: i32 = 70;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// In real time, and long enough for an overloaded machine.
+/// How long a thread may keep the turn before the run counts as hung. This is real time, and long enough for an overloaded machine.
 const TURN_DURATION_MAX: Duration = Duration::from_secs(300);
 
-/// Ends with the exit code of the first process, whereupon the kernel kills the rest of the PID namespace.
+/// Watches the run, and exits with the exit code of the first process. The kernel then kills the rest of the PID namespace.
 pub fn supervise(first: Pid) -> ! {
     let turn = shared::turn();
     let (mut switches, mut last_switch) = (0, Instant::now());

@@ -10,13 +10,13 @@ use crate::world::Errno;
 use crate::world::clocks::{Clock, Nanos};
 use crate::world::scheduler::{Channel, ThreadId, Wakeup};
 
-/// The values of a thread's futex. The kernel writes the zero for a predecessor that ends.
+/// The values of a thread's futex. `GRANTED` is zero so that the kernel can grant the turn, by clearing the word when the previous thread exits.
 const GRANTED: u32 = 0;
 const WAITING: u32 = 1;
-/// A thread loses the turn at one in so many calls that others can observe.
+/// On average, a thread is preempted at one in this many of the calls that other threads can observe.
 const CALLS_PER_PREEMPTION: u64 = 16;
 
-/// A reading of the monotonic clock of the waiting thread's machine, so that a suspension prolongs the wait.
+/// The end of a wait, as a reading of the monotonic clock of the waiting thread's machine. Suspending the machine therefore prolongs the wait.
 #[derive(Clone, Copy)]
 pub struct Deadline(Option<Nanos>);
 
@@ -52,7 +52,7 @@ pub fn choose_successor() -> &'static AtomicU32 {
     &turn.words[next]
 }
 
-/// The caller no longer has the turn when this returns.
+/// Passes the turn to the thread with this futex. The caller must not use the world afterwards.
 pub fn grant(successor: &AtomicU32) {
     successor.store(GRANTED, SeqCst);
     kernel::futex_wake(successor);
@@ -64,13 +64,13 @@ pub fn receive(thread: ThreadId) {
     while word.swap(WAITING, SeqCst) != GRANTED {
         kernel::futex_wait(word, WAITING);
     }
-    // Its pipes and locks must be released before anything else happens.
+    // The kernel must have released the pipes and locks of an exiting process before anything else happens.
     if let Some(pid) = world().exiting.take() {
         kernel::has_ended(pid, -1);
     }
 }
 
-/// Lets others run until the first wake-up of any kind.
+/// Lets other threads run until this one is woken by an event, a signal or the timeout.
 pub fn pass(channels: &[Channel], timeout: Option<Nanos>) -> Wakeup {
     let me = world().scheduler.running;
     world().scheduler.wait(channels, timeout);
@@ -94,7 +94,7 @@ pub fn wait(call: &Call, channels: &[Channel], deadline: Deadline) -> Result<(),
     }
 }
 
-/// No signal interrupts it.
+/// Sleeps in virtual time. No signal interrupts the sleep.
 pub fn sleep(duration: Nanos) {
     let deadline = Deadline::after(duration);
     while let remaining @ Some(1..) = deadline.remaining() {

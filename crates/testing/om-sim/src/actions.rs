@@ -1,6 +1,6 @@
 //! Performs actions, and records their acknowledged effects in the oracle.
 //!
-//! An error that is no [`crate::Violation`] is a rejection.
+//! An error other than a [`crate::Violation`] only means that the action was rejected.
 
 mod conversion;
 mod identities;
@@ -36,7 +36,7 @@ fn index_of(nth: Nth, count: usize) -> Result<usize> {
 }
 
 impl Action {
-    /// Whether the holder of a lease may fail after this. The actions that let time pass may end the soft limit.
+    /// Whether the holder of a lease may legitimately fail after this action. That includes the actions that let time pass, since the soft limit may expire.
     pub(crate) fn endangers_writers(&self) -> bool {
         use Action::*;
         matches!(
@@ -54,7 +54,7 @@ impl Action {
         )
     }
 
-    /// Whether a snapshot restore must succeed, and give the same result, if this happens meanwhile.
+    /// Whether a concurrent snapshot restore must succeed, with the same result as without this action.
     pub(crate) fn leaves_restores_alone(&self) -> bool {
         use Action::*;
         matches!(
@@ -184,7 +184,7 @@ impl World {
         Ok(())
     }
 
-    /// The oracle expects no effect, whatever the response is.
+    /// Sends an earlier request again. Whatever the response is, the oracle expects no effect.
     async fn repeat(&self, nth: Nth) -> Result<()> {
         let repeated = self.cluster.lock().repeatable.iter().rev().cycle().nth(nth).cloned();
         let (user, request) = repeated.context("there is none")?;

@@ -38,7 +38,7 @@ impl World {
         if self.oracle().bucket.versioning.is_some() {
             let listed = self.list_versions().await?;
             self.check_pages(&listed).await?;
-            // The versions of implicit directories are charged, but not listed.
+            // The versions of implicit directories count against the quota but are not listed, so the number of names is unknown in that layout.
             let names = (self.setup.layout != Layout::LegacyPaths).then_some(listed.len());
             let versions = self.observe_versions(listed).await?;
             self.oracle().compare_versions(&versions)?;
@@ -84,7 +84,7 @@ impl World {
     /// Compares the blocks that `fsck` verifies, and those that only one snapshot holds, with the blocks that clients read.
     pub async fn check_blocks(&self) -> Result<()> {
         let blocks = |files: Vec<SeenFile>| {
-            // A block counts with the most that any of the files has of it.
+            // If several files share a block, the greatest of their lengths of it counts.
             let sorted = BTreeSet::from_iter(files.into_iter().flat_map(|file| file.blocks));
             BTreeMap::from_iter(sorted)
         };
@@ -126,8 +126,8 @@ impl World {
         let rows = [tables::DELETED_DIRECTORY.slot, tables::SNAPSHOT.slot]
             .map(|slot| self.cluster.lock().om.count(slot));
         // A migration leaves an epoch without a snapshot, which is purged like one.
-        let bucket = self.cluster.look(|ns| ns.bucket(VOLUME, BUCKET))?;
-        let state = self.cluster.look(|ns| ns.get(&tables::SNAPSHOT_BUCKET, &bucket.rows()))?;
+        let bucket = self.cluster.with_ns(|ns| ns.bucket(VOLUME, BUCKET))?;
+        let state = self.cluster.with_ns(|ns| ns.get(&tables::SNAPSHOT_BUCKET, &bucket.rows()))?;
         let is_purged = rows == [0, names.len()]
             && state.is_none_or(|it| !it.has_boundary)
             && !self.awaits_migration();
@@ -186,7 +186,7 @@ impl World {
         let parts: usize =
             self.oracle().bucket.uploads.values().flatten().map(|(_, part)| part.data.len()).sum();
         let bytes = key_bytes + PART_REPLICAS * parts as u64;
-        let bucket = self.cluster.look(|ns| ns.bucket_row(VOLUME, BUCKET))?;
+        let bucket = self.cluster.with_ns(|ns| ns.bucket_row(VOLUME, BUCKET))?;
         let (used_bytes, used_names) = (bucket.used_bytes(), bucket.used_namespace());
         require!(used_bytes == bytes, Rule::UsageIsRight, "usedBytes is {used_bytes}, not {bytes}");
         require!(
@@ -197,7 +197,7 @@ impl World {
         Ok(())
     }
 
-    /// After a flush, checks that every file or directory with an id is found by it.
+    /// Checks that the id of every file and directory leads back to its path. This is checked only after a flush.
     async fn check_locations(&self, live: &Seen) -> Result<()> {
         if self.setup.layout != Layout::Fso || self.cluster.lock().om.leader.is_dirty() {
             return Ok(());
@@ -216,7 +216,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks `du` after a flush. At other times, the query would cause one.
+    /// Checks `du`, but only after a flush, because at other times the query would cause one.
     async fn check_directory_size(&self, live: &Seen) -> Result<()> {
         if self.cluster.lock().om.leader.is_dirty() {
             return Ok(());

@@ -38,7 +38,7 @@ pub const SERVICE: &str = "om";
 const CLUSTER_ID: &str = "CID-simulated";
 const START_MS: u64 = 1_800_000_000_000;
 
-// `Caller::random` is a plain function.
+// The generator is a thread-local, because `Caller::random` is a plain function and cannot capture one.
 thread_local!(static RANDOM: RefCell<Rng> = RefCell::new(Rng::new(0)));
 
 fn random_bytes() -> [u8; 32] {
@@ -112,7 +112,7 @@ impl Servers {
         }
     }
 
-    /// A new leader counts all leases from now.
+    /// Tells the table of lease renewals the current term. A new leader counts all leases from this moment.
     pub fn lead_leases(&self) {
         self.om.leader.renewals.lead(self.om.last.term, self.now());
     }
@@ -137,7 +137,7 @@ impl Servers {
 
     /// Replaces SCM by one without a deletion queue, protections or epochs.
     pub fn rebuild_scm(&mut self) {
-        // Ids follow from the time, and a rebuild takes some.
+        // Block ids derive from the time, so time must pass, as it does in a real rebuild.
         self.skipped_ms += 1_000;
         self.scm = scm::Scm::rebuilt(self.now());
     }
@@ -195,8 +195,8 @@ impl Cluster {
     }
 
     /// Reads the leader's namespace.
-    pub fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T {
-        look(&self.lock().ns())
+    pub fn with_ns<T>(&self, read: impl FnOnce(&Namespace<'_>) -> T) -> T {
+        read(&self.lock().ns())
     }
 
     pub fn now(&self) -> u64 {
@@ -209,7 +209,7 @@ impl Cluster {
         datanodes::client(self, settings)
     }
 
-    /// The one client of a user.
+    /// Creates the client of a user. Each user has only one.
     pub fn client(&self, user: &'static str) -> OzoneClient {
         self.connect(&self.configuration(), user)
     }
@@ -217,7 +217,7 @@ impl Cluster {
     /// An administrator's client that maps principals to short names.
     pub fn user_admin(&self) -> OzoneClient {
         let mut conf = self.configuration();
-        // Only a client with a login maps names. It never uses the key.
+        // Only a client with a login maps principals to short names, so it needs a key file, although it never uses the key.
         let key_file = tempfile::NamedTempFile::new().expect("a temporary file can be created");
         std::fs::write(&key_file, Keys::new_cluster()).expect("a temporary file can be written");
         conf.set(KEY_FILE, key_file.path().to_string_lossy());

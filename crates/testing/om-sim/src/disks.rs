@@ -28,7 +28,7 @@ use crate::world::{BUCKET, VOLUME, World};
 
 const STEPS: usize = 200;
 const SECTORS: usize = 256;
-/// In virtual time. It is longer than any outage.
+/// The limit for one step, in virtual time. It is longer than any outage.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// A disk, with the guest that writes it.
@@ -44,9 +44,9 @@ struct Run {
     rng: Rng,
     disks: Disks,
     servers: [Arc<Server>; 2],
-    /// The first one is the subject of the current step.
+    /// The disks under test. The current step acts on the first.
     subjects: Vec<Subject>,
-    /// Guests whose tokens have ended, and that keep trying.
+    /// Former guests that have lost their disk, but keep trying to write.
     fenced: Vec<Guest>,
     /// Readers that stay connected.
     idle_readers: Vec<Guest>,
@@ -118,7 +118,7 @@ impl Run {
         start..(start + 1 + self.rng.below(longest)).min(count)
     }
 
-    /// Some disks keep their plain name until a step needs a token.
+    /// Adds a disk and starts its guest. Half of the guests use the disk's plain name until a step needs a token.
     async fn add_subject(&mut self, name: String, history: History) -> Result<()> {
         let guest = self.new_guest(&name);
         self.subjects.insert(0, Subject { name, guest, history, snapshots: BTreeMap::new() });
@@ -142,7 +142,7 @@ impl Run {
         Ok(())
     }
 
-    /// Does a request of the guest. A full quota pauses it until the operator has raised that, as under QEMU.
+    /// Sends a request of the guest. If the quota is exhausted, the guest pauses until the operator has removed the quota, as under QEMU.
     async fn request(&mut self, request: Request) -> Result<()> {
         self.subject().history.begin(&request);
         let mut result = self.subject().guest.call(&request).await;
@@ -198,7 +198,7 @@ impl Run {
         Ok(())
     }
 
-    /// Returns the name of the step.
+    /// Runs a random step, and returns its name.
     async fn step(&mut self) -> Result<&'static str> {
         let chosen = self.rng.below(self.subjects.len());
         self.subjects.swap(0, chosen);
@@ -229,7 +229,7 @@ impl Run {
         while !self.fenced.is_empty() {
             self.wake_fenced().await?;
         }
-        // A parent has to wait for its clones.
+        // A parent can be deleted only after its clones, so this may take several rounds.
         while !self.subjects.is_empty() {
             self.subjects.rotate_left(1);
             self.verify().await?;

@@ -1,4 +1,4 @@
-//! The end of a run: all that can be freed is freed, then everything is deleted, and nothing may stay.
+//! The end of a run: all that can be freed is freed, then everything is deleted, and no block or row may remain.
 
 use anyhow::Result;
 use om_core::tables;
@@ -8,7 +8,7 @@ use crate::oracle::{Rule, require};
 use crate::step::Action::{self, *};
 use crate::world::{BUCKET, VOLUME, World};
 
-/// Ends every hold, so that a block that is wrongly queued for deletion is missed.
+/// The actions that end every hold and protection and then free all they can, so that the loss of a block that is wrongly queued for deletion shows.
 pub const SETTLE: [Action; 8] = [
     Wait(86_400),
     Release,
@@ -21,7 +21,7 @@ pub const SETTLE: [Action; 8] = [
 ];
 
 impl World {
-    /// After [`SETTLE`], no file or version can grow any more.
+    /// Checks that [`SETTLE`] has closed every file and version.
     pub fn check_all_closed(&self) -> Result<()> {
         let bucket = &self.oracle().bucket;
         let versions = bucket.versions.iter().map(|((name, _), file)| (name, file));

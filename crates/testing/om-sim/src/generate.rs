@@ -13,10 +13,11 @@ use crate::world::World;
 const SLOTS: usize = 3;
 const SNAPSHOTS_MAX: usize = 3;
 const LARGE_UNIT_BYTES: u64 = 256 << 10;
-/// Few, so that actions meet. `a-` sorts between `a` and `a/`, and the rows of snapshots escape NUL, which only OBS names have here.
+/// The components of paths. There are few, so that actions often use the same path.
+/// `a-` sorts between `a` and `a/`. NUL, which only OBS buckets get, exercises the escaping in the rows of snapshots.
 const COMPONENTS: [&str; 5] = ["a", "b", "a-", "a\0", "a\0\0"];
 
-/// The first two are one user.
+/// The first two names are the same user: a short name and a principal.
 const USERS: [Name; 3] = ["carol", "carol@KEYS", "dave"];
 const ROLES: [Name; 2] = ["reader", "writer"];
 
@@ -29,7 +30,7 @@ static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
     std::iter::successors(Some(top), below).take(4).flatten().collect()
 });
 
-/// The usual weight of an action, and how to draw it; `None` if it makes no sense now.
+/// The base weight of an action, and the function that draws it, which returns `None` if the action makes no sense in the current state.
 type Choice = (usize, fn(&mut Draw<'_>) -> Option<Action>);
 
 /// The features, with the percentage of seeds that use each.
@@ -277,13 +278,13 @@ const INODE_FEATURES: &[(usize, &[Choice])] = &[
 pub struct Generator<'a> {
     pub setup: Setup,
     random: Rng,
-    /// Each as often as its weight.
+    /// The enabled actions, each repeated as often as its weight.
     choices: Vec<&'static Choice>,
     without: &'a [String],
     steps_left: usize,
     /// The actions that come next, whatever is drawn.
     planned: VecDeque<Action>,
-    /// The number of components in use, and the most that a new path has.
+    /// How many of the [`COMPONENTS`] are in use, and the greatest depth of a new path.
     shape: (usize, usize),
     pause_percent: usize,
     resume_percent: usize,
@@ -577,7 +578,7 @@ impl Draw<'_> {
         self.pick(self.world.oracle().bucket.identities.roles.keys().copied())
     }
 
-    /// Mostly the newest.
+    /// Picks a backup, mostly the newest.
     fn backup(&mut self) -> Option<Nth> {
         let count = self.world.backups.borrow().len();
         if self.percent(60) { count.checked_sub(1) } else { self.pick(0..count) }

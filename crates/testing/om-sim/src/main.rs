@@ -18,13 +18,13 @@ struct Options {
     /// The number of seeds. The default is one, with the outcomes of its actions, or as many as --seconds allows.
     #[arg(long)]
     runs: Option<u64>,
-    /// Start no seed after so many seconds.
+    /// Start no further seed after this many seconds.
     #[arg(long)]
     seconds: Option<u64>,
-    /// Stop after so many violations.
+    /// Stop after this many violations.
     #[arg(long, default_value_t = 1)]
     violations: u64,
-    /// Shrink so many violations of each rule, and only name the others.
+    /// Shrink this many violations of each rule, and only name the others.
     #[arg(long, default_value_t = 3)]
     shrink: u64,
     /// Actions to leave out, such as Rename,Hsync, to look past a known fault.

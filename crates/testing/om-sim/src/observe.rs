@@ -19,10 +19,10 @@ use crate::oracle::{self, Attributes, NULL_VERSION, Seen, SeenFile};
 use crate::step::{Layout, Replication};
 use crate::world::{BUCKET, READER, VOLUME, World};
 
-/// More than a run creates.
+/// A page size that is larger than any listing in a run.
 const PAGE_ROWS: u32 = 1_000;
 
-/// A key is read again once its row or one of its blocks has changed.
+/// The results of earlier reads. A key is read again only if its row or one of its blocks has changed.
 #[derive(Default)]
 pub struct ReadCache {
     files: BTreeMap<String, (KeyInfo, Read)>,
@@ -35,7 +35,7 @@ struct Read {
     blocks: Vec<(i64, u64)>,
 }
 
-/// A length with the replicas or the parity of a key.
+/// Returns the space that `length` bytes take with the replicas or the parity of a key.
 fn replicated(key: &Key, length: u64) -> u64 {
     const CELL: u64 = 1 << 20;
     match key.summary.replication.map_or(0, |it| it.required_nodes() as u64) {
@@ -88,7 +88,7 @@ impl World {
                 } else {
                     let path = info.key_name.clone();
                     let mut file = self.observe_file(info).await?;
-                    // Modes are not cached: those of the directories above count too.
+                    // Readability is not cached, because it also depends on the modes of the directories above.
                     file.is_readable = match self.enforces_modes() {
                         true => self.lets_reader_in(&path).await?,
                         false => self.setup.layout == Layout::Fso && file.is_shared == Some(true),

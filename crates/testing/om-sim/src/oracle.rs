@@ -79,32 +79,32 @@ macro_rules! require {
 }
 pub(crate) use require;
 
-/// Identifies a file over renames and appends, or a stream.
+/// Identifies a stream, or a file across renames and appends.
 pub type Id = u64;
 
 #[derive(Clone, Default)]
 pub struct File {
     pub id: Id,
-    /// Identifies its ACL, which an overwrite without versioning passes on.
+    /// Identifies the file's ACL, which an overwrite without versioning passes on to the new file.
     pub lineage: Id,
     /// The acknowledged bytes.
     pub data: Bytes,
-    /// The stream that has the file open. The file may have more of its bytes.
+    /// The stream that has the file open. The file may have more of that stream's bytes than were acknowledged.
     pub stream: Option<Id>,
-    /// Whether the second user may read it; `None` if either is right.
+    /// Whether the second user may read the file; `None` if either outcome is allowed.
     pub is_shared: Option<bool>,
-    /// Its blocks were freed before a backup that did not promise them was restored.
+    /// Whether the file's blocks may be gone, because a backup was restored that did not promise to keep them.
     pub is_lost: bool,
-    /// `None` until it is set or observed.
+    /// The file's mode, or `None` until it is set or observed.
     pub mode: Option<u32>,
     /// The value of its one extended attribute.
     pub xattr: Option<u8>,
-    /// The second user could not read it, and nothing was meant to change that since.
+    /// Whether the second user could not read the file when last observed, and no action since was meant to change that.
     pub is_private: bool,
     pub observed: Observed,
 }
 
-/// What a file of the bucket was last seen with.
+/// The properties of a file when it was last observed in the bucket.
 #[derive(Clone, Copy, Default)]
 pub struct Observed {
     /// The id that HDFS clients see, or 0.
@@ -117,13 +117,13 @@ pub struct Observed {
 #[derive(Clone, Default)]
 pub struct Tree {
     pub files: BTreeMap<String, File>,
-    /// Only in an FSO bucket.
+    /// The directories, which only an FSO bucket has.
     pub directories: BTreeSet<String>,
-    /// As last observed in the bucket, for files, directories and directory markers.
+    /// The attributes of files, directories and directory markers, as last observed in the bucket.
     pub attributes: BTreeMap<String, Attributes>,
-    /// Of directories, as last observed in the bucket.
+    /// The quotas and usage of directories, as last observed in the bucket.
     quotas: BTreeMap<String, (Quota, Usage)>,
-    /// By the ids that HDFS clients see, as last observed in the bucket.
+    /// The data of files by the ids that HDFS clients see, as last observed in the bucket.
     contents: BTreeMap<u64, Bytes>,
 }
 
@@ -131,11 +131,11 @@ pub struct Tree {
 #[derive(Clone, Default)]
 pub struct Bucket {
     pub live: Tree,
-    /// By name and version id, the current ones included.
+    /// All versions by name and version id, including the current ones.
     pub versions: BTreeMap<(String, String), File>,
     /// Whether versioning is enabled or suspended, once it was set.
     pub versioning: Option<bool>,
-    /// From the oldest.
+    /// The snapshots, oldest first.
     pub snapshots: Vec<(String, Tree)>,
     /// The parts by upload id and part number.
     pub uploads: BTreeMap<String, BTreeMap<u32, File>>,
@@ -143,7 +143,7 @@ pub struct Bucket {
     pub handed_over: BTreeSet<Id>,
     pub was_restored: bool,
     pub had_snapshot: bool,
-    /// A file was truncated or concatenated that a snapshot may have had.
+    /// Whether a file that a snapshot may have had was truncated or concatenated.
     pub has_edited_blocks: bool,
     pub has_quota: bool,
     pub enforces_modes: bool,
@@ -153,23 +153,23 @@ pub struct Bucket {
     pub identities: Identities,
 }
 
-/// A writer.
+/// The write of one file, from its opening to its close.
 #[derive(Default)]
 struct Stream {
     path: String,
-    /// The file with all that was written, acknowledged or not.
+    /// The file's content with all that was written, acknowledged or not.
     written: Bytes,
-    /// The length of the file that it appends to.
+    /// The length of the file at the start of an append.
     start: usize,
     synced_bytes: usize,
     file: Option<Id>,
-    /// That of the file that it overwrites.
+    /// The lineage of the file that this stream overwrites.
     lineage: Id,
-    /// Whether that file is shared, or was when it lost the name.
+    /// Whether the overwritten file is shared with the second user, or was when it lost the name.
     may_share: bool,
-    /// An HDFS client's overwrite is a new file.
+    /// Whether the writer states a mode, as an HDFS client does. Its overwrite then creates a new file, without the old extended attribute.
     names_mode: bool,
-    /// An OM restore has lost what it wrote after the backup. An hsync within a block cannot notice that; a close must.
+    /// Whether an OM restore has lost what the stream wrote after the backup. An hsync within a block cannot notice that, but a close must.
     predates_restore: bool,
     lease: Option<Leased>,
     /// An hsync or a close has begun.
@@ -179,7 +179,7 @@ struct Stream {
 struct Backup {
     bucket: Bucket,
     is_protected: bool,
-    /// Without protection, the files that no user has removed since.
+    /// The files whose data the backup keeps even without a protection: those that no user has removed since.
     promised: BTreeSet<Id>,
 }
 
@@ -187,22 +187,22 @@ struct Backup {
 pub struct Restore {
     snapshot: String,
     wanted: Tree,
-    /// The bucket at its beginning.
+    /// The bucket when the restore began.
     before: Tree,
     path: String,
     deletes: bool,
-    /// Without a plan, it may fail halfway.
+    /// Whether the restore follows a plan. Without one, it may fail halfway.
     pub is_planned: bool,
     has_begun: bool,
-    /// The files that it has deleted or overwritten.
+    /// The files that the restore has deleted or overwritten.
     removed: Vec<String>,
-    /// Another action may have changed its result or made it fail.
+    /// Whether another action may have changed the result, or made the restore fail.
     is_disturbed: bool,
-    /// An OM restore may have undone its first steps.
+    /// Whether an OM restore may have undone the first steps.
     is_outdated: bool,
-    /// Its next batch may have been prepared too long ago to renew the pin.
+    /// Whether the next batch may have been prepared too long ago to renew the pin on the snapshot.
     is_delayed: bool,
-    /// Set in its last step.
+    /// The outcome, which is set in the restore's last step.
     result: Option<Result<(), String>>,
 }
 
@@ -212,19 +212,19 @@ pub struct Oracle {
     pub has_directories: bool,
     /// The task that the current step advances.
     pub task: u64,
-    /// That task has run before, so a quota may have admitted its request in another state.
+    /// Whether the current task has run before, so that a quota may have admitted its request in an earlier state.
     is_resumed: bool,
-    /// By task.
+    /// The running snapshot restores, by task.
     pub restores: BTreeMap<u64, Restore>,
     /// The ids of the uploads that have a public ACL.
     pub public_uploads: BTreeSet<String>,
     streams: BTreeMap<Id, Stream>,
-    /// By the task that opened them.
+    /// The writers that must not fail, identified by the task that opened them.
     protected_writers: BTreeSet<u64>,
     /// Each task with the streams that were below a space quota in one of its steps.
     limited_calls: BTreeSet<(u64, Id)>,
     backups: Vec<Backup>,
-    /// The archive promises all of it.
+    /// The bucket as the archive has it. The archive promises the data of all its files.
     archived: Bucket,
     /// The name whose current version this step may have deleted.
     uncovered: Option<String>,
@@ -250,7 +250,7 @@ impl Oracle {
         self.limited_calls.extend(streams.into_iter().map(|stream| (task, stream)));
     }
 
-    /// Notes that the current task may interfere with the restores of other tasks.
+    /// Notes that the current task may interfere with the snapshot restores of other tasks.
     pub fn disturb(&mut self) {
         self.restores
             .iter_mut()
@@ -271,7 +271,7 @@ impl Oracle {
         self.bucket.live.files.extend(file.map(|file| (path.to_owned(), file)));
     }
 
-    /// The lineage of a new file at `path`, and whether it inherits the second user's right.
+    /// Returns the lineage of a new file at `path`, and whether it inherits the second user's permission to read.
     fn inheritance(&mut self, path: &str) -> (Id, bool) {
         match self.bucket.live.files.get(path).filter(|_| self.bucket.versioning.is_none()) {
             Some(file) => (file.lineage, file.is_shared == Some(true)),
@@ -279,7 +279,7 @@ impl Oracle {
         }
     }
 
-    /// What a file at `path` passes on to an overwrite that names no mode.
+    /// Returns the extended attribute that the file at `path` passes on to an overwrite that states no mode.
     fn kept_xattr(&self, path: &str) -> Option<u8> {
         self.bucket.live.files.get(path).filter(|_| self.bucket.enforces_modes)?.xattr
     }
@@ -327,7 +327,7 @@ impl Oracle {
         self.streams[&stream].written.clone()
     }
 
-    /// An hsync or a close has succeeded for the first `length` bytes of a stream.
+    /// Records that an hsync or a close has succeeded for the first `length` bytes of a stream.
     pub fn acknowledge(&mut self, id: Id, length: usize, closes: bool) -> Result<(), Violation> {
         let stream = self.streams.entry(id).or_default();
         let (path, data, open) =
@@ -413,7 +413,7 @@ impl Oracle {
         }
     }
 
-    /// A rename has succeeded. Unless it `overwrites`, a directory as the target takes the source in.
+    /// Records a successful rename. Unless it `overwrites`, a target that is a directory receives the source as its child.
     pub fn rename(&mut self, from: &str, to: &str, overwrites: bool) -> Result<(), Violation> {
         let live = &mut self.bucket.live;
         let leaf = from.rsplit('/').next().unwrap_or(from);
@@ -468,7 +468,7 @@ impl Oracle {
         self.streams.iter().map(|(id, stream)| (*id, stream.synced_bytes)).collect()
     }
 
-    /// A snapshot was created. Of an open file, it has at least what was `synced` when it was requested.
+    /// Records a new snapshot. Of each open file, it has at least the bytes that were `synced` when it was requested.
     pub fn create_snapshot(&mut self, name: &str, synced: &BTreeMap<Id, usize>) {
         self.bucket.had_snapshot = true;
         let mut tree = self.bucket.live.clone();
@@ -495,7 +495,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// The running restores were silent for so long, or the OM has forgotten so much, that they need not have a pin.
+    /// Records that the running restores may have lost the pins on their snapshots, because time has passed or the OM was restored.
     pub fn expire_pins(&mut self) {
         self.restores.values_mut().for_each(|it| (it.has_begun, it.is_delayed) = (false, true));
     }
@@ -553,7 +553,7 @@ impl Oracle {
     pub fn restore_backup(&mut self, index: usize) {
         let Backup { bucket, is_protected, promised } = &self.backups[index];
         (self.bucket, self.survivors) = (bucket.clone(), (!is_protected).then(|| promised.clone()));
-        // Parts, and the blocks that a writer has not reported yet, cannot be read to see whether they have survived.
+        // Parts, and the blocks that a writer has not reported yet, cannot be read to see whether they have survived. Unless promised, they count as lost.
         let parts = self.bucket.uploads.values_mut().flat_map(BTreeMap::values_mut);
         for file in
             parts.chain(self.bucket.live.files.values_mut().filter(|file| file.stream.is_some()))

@@ -34,7 +34,7 @@ pub async fn point() {
     .await;
 }
 
-/// Runs a task past at most so many pause points. Returns its result if it has ended.
+/// Runs a task past at most `points` pause points. Returns its result if it has ended.
 pub async fn advance<T>(task: &mut LocalBoxFuture<'_, T>, points: u32) -> Option<T> {
     let mut budget = Budget::Points(points);
     poll_fn(|context| {

@@ -13,7 +13,7 @@ use crate::step::{Action, Setup, Slot, Step};
 use crate::world::World;
 use crate::{ending, pause};
 
-/// An action that passes so many pause points is in an endless loop.
+/// An action that passes this many pause points is assumed to be in an endless loop.
 const POINTS_MAX: u32 = 5_000;
 
 /// What happened in a run.
@@ -127,7 +127,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns the task unless it has ended.
+    /// Runs a task past at most `points` pause points, and checks the cluster. Returns the task unless it has ended.
     async fn advance(&mut self, mut task: Task<'a>, points: u32) -> Result<Option<Task<'a>>> {
         self.world.oracle().begin_step(task.id, std::mem::replace(&mut task.has_run, true));
         if !task.action.leaves_restores_alone() {

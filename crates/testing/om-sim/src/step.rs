@@ -8,7 +8,7 @@ pub type Name = &'static str;
 pub type Slot = u8;
 /// A size in units of [`Setup::unit_bytes`].
 pub type Units = u64;
-/// A position among those that exist, from the oldest, modulo their number.
+/// An index into the existing snapshots, versions or the like, counted from the oldest, modulo their number.
 pub type Nth = usize;
 
 /// The size of a block.
@@ -18,7 +18,7 @@ pub const BLOCK_UNITS: Units = 16;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Setup {
     pub layout: Layout,
-    /// Mostly 1. Erasure coding and uploads of several parts need megabytes.
+    /// The size of a unit, which is 1 in most runs. Erasure coding and uploads of several parts need megabytes.
     pub unit_bytes: u64,
 }
 
@@ -45,9 +45,9 @@ pub enum Replication {
 pub enum Step {
     /// Runs an action to its end.
     Do(Action),
-    /// Starts an action as a task, which stops after it has passed so many pause points.
+    /// Starts an action as a task, which pauses after it has passed the given number of pause points.
     Begin(Slot, u32, Action),
-    /// Lets a task pass so many further pause points.
+    /// Lets a task pass the given number of further pause points.
     Advance(Slot, u32),
     /// Runs a task to its end.
     Finish(Slot),
@@ -74,7 +74,7 @@ pub enum Action {
     /// Creates or overwrites a file as an HDFS gateway does; if true, with a lease.
     CreateInode(Slot, Path, Replication, bool),
     AppendInode(Slot, Path),
-    /// Another gateway takes one of the files that have a lease. The previous writer may go on.
+    /// Another gateway takes over one of the files that have a lease. The previous writer may continue.
     Resume(Slot, Nth),
     /// A writer allocates its next block, and reports its length with its next hsync.
     AddBlock(Slot),
@@ -99,7 +99,7 @@ pub enum Action {
     /// Begins an upload with the S3 ACL `public-read`.
     BeginPublicUpload(Slot, Path),
     UploadPart(Slot, u32, Units),
-    /// Completes an upload with its last so many parts.
+    /// Completes an upload with only its last parts, of which the number is given.
     CompleteUpload(Slot, usize),
     AbortUpload(Slot),
 
@@ -119,11 +119,11 @@ pub enum Action {
     Revoke(Path),
     /// Sets a bucket policy that denies writes to a prefix, or removes it.
     DenyWrites(Option<Path>),
-    /// Sets the space and namespace quotas to the usage plus so much.
+    /// Sets the bucket's space and namespace quotas to its usage plus the given amounts.
     SetQuota(Option<Units>, Option<u64>),
-    /// Sets the namespace quota of a directory to its usage plus so much.
+    /// Sets the namespace quota of a directory to its usage plus the given number.
     SetDirectoryQuota(Path, u64),
-    /// The same for its space quota.
+    /// Sets the space quota of a directory to its usage plus the given size.
     SetDirectorySpaceQuota(Path, Units),
     ClearDirectoryQuota(Path),
     /// Sets `BlockPublicAcls` of Block Public Access.
@@ -153,12 +153,12 @@ pub enum Action {
     RestoreListed(Nth),
     /// Puts the snapshots into Java Ozone's format. The next change of one begins their migration.
     ExportSnapshots,
-    /// Schedules a snapshot per second, and keeps so many.
+    /// Schedules a snapshot per second, and keeps the given number of them.
     SetSchedule(u32),
     /// The next interval of the schedule begins.
     FollowSchedule,
 
-    /// A round of the service, with so many rows per log entry.
+    /// Runs a round of the service, with the given number of rows per log entry. The same holds for the next two actions.
     PurgeDirectories(usize),
     PurgeSnapshots(usize),
     PurgeKeys(usize),
@@ -168,7 +168,7 @@ pub enum Action {
     Reclaim,
     ExpireOpenKeys,
     ExpireLeases,
-    /// Closes the files of HDFS clients.
+    /// Closes the files that HDFS clients have abandoned.
     CloseAbandoned,
     ExpireUploads,
     Convert(Replication),
@@ -194,7 +194,7 @@ pub enum Action {
     /// A request that ended a write arrives again, after the retry cache has forgotten it. Counts from the newest.
     Repeat(Nth),
     CloseContainers,
-    /// So many seconds pass.
+    /// The given number of seconds passes.
     Wait(u64),
 }
 

@@ -35,7 +35,7 @@ pub struct World {
     pub admin: OzoneClient,
     /// An administrator who knows that `carol@KEYS` is `carol`.
     pub user_admin: OzoneClient,
-    /// What each credential has signed first.
+    /// The first signature that each credential has produced, which shows whether its secret has changed.
     pub signatures: RefCell<BTreeMap<Credential, Bytes>>,
     /// The open writers that no action is using.
     pub writers: RefCell<BTreeMap<Slot, Writer>>,
@@ -108,7 +108,7 @@ impl World {
         self.oracle.borrow_mut()
     }
 
-    /// Bytes that no other write has.
+    /// Returns pseudo-random data, with a new seed for each write.
     pub fn new_data(&self, size: Units) -> Bytes {
         let (mut random, bytes) =
             (Rng::new(self.oracle().next_id()), (size * self.setup.unit_bytes) as usize);

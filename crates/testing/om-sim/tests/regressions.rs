@@ -6,7 +6,7 @@ use om_sim::Replication::*;
 use om_sim::Setup;
 use om_sim::Step::{self, *};
 
-/// Also stops each task at its other pause points, since their number changes with the protocol.
+/// Replays the steps, and also with each task paused at its other pause points, since their number changes with the protocol.
 fn passes(layout: Layout, steps: &[Step]) {
     passes_once(layout, steps);
     for (index, step) in steps.iter().enumerate() {

@@ -55,7 +55,7 @@ async fn serve(session: Rc<Session>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The kind and the Ozone Manager's status tell a refusal from an unknown outcome.
+/// Describes an error. Its kind and the Ozone Manager's status let the caller distinguish a rejection from an unknown outcome.
 fn describe(error: &FsError) -> Value {
     json!({
         "kind": format!("{:?}", error.kind()),

@@ -64,7 +64,7 @@ impl Comparison {
     }
 }
 
-/// Reads a block from the fewest datanodes that can serve it, from the `first` of its pipeline on.
+/// Reads a block from the fewest datanodes that can serve it, beginning with the one at position `first` in its pipeline.
 async fn read(
     client: &OzoneClient,
     key: &Key,

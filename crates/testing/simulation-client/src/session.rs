@@ -91,7 +91,7 @@ impl Session {
         })
     }
 
-    /// Returns the position at which the writer begins.
+    /// Creates a file or appends to it, and returns the position at which the writer begins.
     async fn open_writer(&self, request: &Request) -> Result<u64, FsError> {
         let options = CreateOptions::new(request.overwrite, request.recursive);
         let (writer, position) = match request.call.as_str() {
@@ -103,7 +103,7 @@ impl Session {
         Ok(position)
     }
 
-    /// The writer stays open after an error, because an application may try again.
+    /// Serves `write` and `hsync`. The writer stays open after an error, because an application may retry.
     async fn write(&self, request: &Request) -> Result<(), FsError> {
         let mut writer = take(&self.writers, request)?;
         let result = if request.call == "hsync" {

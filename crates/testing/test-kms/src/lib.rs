@@ -145,7 +145,7 @@ async fn answer(
         Some(Manner::Says(status, body)) => (status, body),
         None => {
             let body = request.into_body().collect().await.map_err(|_| Broken)?.to_bytes();
-            let (status, value) = state.usual(&call, &body);
+            let (status, value) = state.respond(&call, &body);
             (status, value.to_string())
         }
     };
@@ -155,7 +155,7 @@ async fn answer(
 }
 
 impl State {
-    fn usual(&self, call: &str, body: &[u8]) -> (u16, Value) {
+    fn respond(&self, call: &str, body: &[u8]) -> (u16, Value) {
         let (path, query) = call.split_once('?').unwrap_or((call, ""));
         let parts: Vec<&str> = path.split('/').collect();
         match parts[..] {

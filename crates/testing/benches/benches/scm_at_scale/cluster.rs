@@ -332,7 +332,10 @@ impl Cluster {
     fn lacking(&self) -> usize {
         let lives = |node| self.core.nodes.at(node).is_some_and(|node| node.is_alive());
         let all = self.core.ledger.containers_from(ContainerId(0));
-        all.filter(|it| it.replicas.iter().filter(|copy| lives(copy.node)).count() < 3).count()
+        all.filter(|container| {
+            container.replicas.iter().filter(|copy| lives(copy.node)).count() < 3
+        })
+        .count()
     }
 
     /// Every datanode of so many racks registers anew, one each second.

@@ -7,7 +7,7 @@ use crate::world::process::{Breakpoint, Event};
 use crate::world::scheduler::Channel;
 use crate::world::{Pid, clocks::Nanos};
 
-/// Returns whether the process has reached the breakpoint in time. It is then stopped as by SIGSTOP.
+/// Sets a breakpoint, and returns whether the process has reached it within `timeout`. If so, it is stopped as by SIGSTOP.
 pub fn run_until(call: &Call, pid: Pid, breakpoint: Breakpoint, timeout: Nanos) -> bool {
     match world().processes.get_mut(&pid) {
         Some(process) => process.breakpoint = Some(breakpoint),
@@ -20,7 +20,7 @@ pub fn run_until(call: &Call, pid: Pid, breakpoint: Breakpoint, timeout: Nanos) 
     is_used && world.scheduler.is_stopped(pid)
 }
 
-/// Counts an event of the running process, if its breakpoint `matches`.
+/// Counts an event of the running process if its breakpoint `matches`, and stops the process at the last one.
 pub fn count(matches: impl FnOnce(&Event) -> bool) {
     let mut world = world();
     let reached = world.process().breakpoint.take_if(|breakpoint| {

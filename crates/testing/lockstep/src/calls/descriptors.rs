@@ -35,7 +35,7 @@ pub fn classify(call: &Call, fd: RawFd) -> Result<Descriptor, Errno> {
     Ok(descriptor)
 }
 
-/// Both ends are classified now, so that closing one wakes the other.
+/// Serves `pipe` and `socketpair`. Both ends are classified at once, so that closing one wakes a thread that waits on the other.
 pub fn create_pair(call: &Call, ends: Pointer) -> Outcome {
     call.forward()?;
     for fd in ends.read_array(2)? {
@@ -60,7 +60,7 @@ pub fn close_range(call: &Call) -> Outcome {
     call.forward().inspect(|_| forget_closed())
 }
 
-/// For calls that close many descriptors.
+/// Forgets the descriptors that the kernel has closed, after a call that closes many at once.
 pub fn forget_closed() {
     let mut world = world();
     let known = world.process().descriptors.keys().copied();

@@ -1,4 +1,4 @@
-//! Changes of a file's content, and syncs.
+//! The system calls that change a file's content or sync it.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -15,12 +15,12 @@ use crate::world::disk::{Access, DEFAULT_SYNC_LATENCY, Device, Disk, Fault, File
 use crate::world::process::{Descriptor, Event};
 use crate::world::scheduler::Channel;
 
-/// Does nothing on another file system.
+/// Calls `act` with the simulated disk of a device. Returns `None` if the device is another file system.
 pub fn on_disk<T>(device: Device, act: impl FnOnce(&mut Disk) -> T) -> Option<T> {
     world().disks.get_mut(&device).map(act)
 }
 
-/// Waits while the disk hangs, and returns the error that it is to return.
+/// Applies a disk's injected fault to an access: waits while the disk hangs, and returns the injected error, if any.
 pub fn admit(device: Device, access: Access) -> Result<(), Errno> {
     loop {
         match on_disk(device, |disk| disk.faults[access as usize]).flatten() {
@@ -31,7 +31,8 @@ pub fn admit(device: Device, access: Access) -> Result<(), Errno> {
     }
 }
 
-/// Other threads can run between two changes of a disk. Output elsewhere does not alter the schedule.
+/// Like [`admit`] for a write, but may first let other threads run, so that they can come between two changes of a disk.
+/// Writes elsewhere, such as log output, do not alter the schedule.
 pub fn admit_change(device: Device) -> Result<(), Errno> {
     if on_disk(device, |disk| disk.has_cache) == Some(true) {
         turn::preempt_sometimes();
@@ -116,14 +117,14 @@ pub fn allocate(call: &Call) -> Outcome {
     outcome.unwrap_or_else(|| call.forward())
 }
 
-/// Evicting a file from the page cache shows what a failed sync has left on the device.
+/// Serves `fadvise`. Evicting a file from the page cache reveals what a failed sync has left on the device.
 pub fn advise(call: &Call) -> Outcome {
     if call.int(3) == libc::POSIX_FADV_DONTNEED
         && let Descriptor::File(id) = classify(call, call.fd())?
     {
         let (start, length) = (call.size(1) as u64, call.size(2) as u64);
         let end = if length == 0 { u64::MAX } else { start.saturating_add(length) };
-        // The descriptor may be read-only.
+        // The file is opened again by its path, because the descriptor may be read-only.
         let path = format!("/proc/thread-self/fd/{}", call.fd());
         on_disk(id.device, |disk| disk.evict(path.as_ref(), id.inode, &(start..end)))
             .transpose()

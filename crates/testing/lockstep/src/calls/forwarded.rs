@@ -1,4 +1,4 @@
-//! The system calls that neither wait for another thread, nor show real time, nor change what a disk holds.
+//! The system calls that go to the kernel unchanged, because they neither wait for another thread, nor show real time, nor change what a disk holds.
 
 use libc::*;
 
@@ -17,7 +17,7 @@ pub fn contains(number: i64) -> bool {
         | SYS_prctl | SYS_arch_prctl | SYS_personality | SYS_set_robust_list | SYS_rt_sigpending | SYS_umask
         | SYS_getrlimit | SYS_setrlimit | SYS_prlimit64 | SYS_getpriority | SYS_ioprio_get
         | SYS_sched_getparam | SYS_sched_getscheduler | SYS_sched_get_priority_min | SYS_sched_get_priority_max
-        // QEMU opens one at its start. A signal does not wake a thread that waits for it.
+        // QEMU opens a signalfd at its start. It is not simulated: a signal does not wake a thread that waits on it.
         | SYS_signalfd4
         // The machine, which has namespaces of its own.
         | SYS_uname | SYS_sethostname | SYS_clock_getres | SYS_mount | SYS_umount2 | SYS_chroot

@@ -9,7 +9,7 @@ use crate::world::Machine;
 use crate::world::clocks::{Clock, SECOND};
 
 const MEMORY_BYTES: u64 = 8 << 30;
-/// What every process seems to use.
+/// The resident memory that is reported for every process.
 const RESIDENT_BYTES: u64 = 64 << 20;
 
 /// The network namespace of the calling thread.
@@ -25,7 +25,7 @@ pub fn change_namespace(call: &Call) -> Outcome {
             Machine { namespace, boot_id: world.random.uuid(), ..world.machine().clone() };
         world.machines.push(machine);
     }
-    // The kernel uses the number of a namespace again, so the last machine with it is the right one.
+    // The kernel reuses the inode numbers of namespaces, so the newest machine with this number is the right one.
     let machine = world.machines.iter().rposition(|machine| machine.namespace == namespace);
     world.thread().machine = machine.expect("the namespace belongs to the run");
     Ok(0)
@@ -51,7 +51,7 @@ pub fn system_information(call: &Call) -> Outcome {
     Ok(0)
 }
 
-/// What a program reads instead of a file of the kernel.
+/// Returns the content that a program gets in place of a file in `/proc` or `/sys`, or `None` if the file is not replaced.
 pub fn substitute(path: &Path) -> Option<String> {
     let mut world = world();
     let (total, free, resident) = (MEMORY_BYTES >> 10, MEMORY_BYTES >> 11, RESIDENT_BYTES >> 10);

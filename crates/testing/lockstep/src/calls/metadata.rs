@@ -13,7 +13,8 @@ use crate::world::disk::{FileId, ranges::PAGE_BYTES};
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// It also stands for the other times of a file. `None` keeps those of a file from outside the run.
+/// Returns a file's virtual modification time, which also stands for its other times.
+/// It is `None` for a file from outside the run, which keeps its real times.
 fn modification_time(file: FileId) -> Option<libc::timespec> {
     let world = world();
     let default = world.disks.contains_key(&file.device).then_some(START_OF_RUN);

@@ -28,7 +28,7 @@ use crate::trap::shared::world;
 use crate::world::Errno;
 use crate::{control, start, turn};
 
-/// The crate `libc` lacks it on x86-64.
+/// The number of `cachestat`, which the crate `libc` lacks on x86-64.
 const SYS_CACHESTAT: c_long = 451;
 
 pub fn serve(mut call: Call) {
@@ -74,7 +74,7 @@ fn execute(call: &mut Call) -> Outcome {
         SYS_getrandom => Ok(machine::fill_randomly(call.pointer(0).bytes_mut(call.size(1)))),
         SYS_sched_getaffinity => machine::cores(call),
         SYS_sysinfo => machine::system_information(call),
-        // The run stays on its core, and with its real priority.
+        // These calls are ignored, so that the run stays on its core and keeps its real priority.
         SYS_sched_setaffinity | SYS_sched_setscheduler | SYS_setpriority | SYS_ioprio_set => Ok(0),
 
         SYS_close => descriptors::close(call),
@@ -120,7 +120,7 @@ fn execute(call: &mut Call) -> Outcome {
         SYS_statfs | SYS_fstatfs => metadata::statfs(call),
         SYS_utimensat => metadata::set_times(call),
 
-        // Programs fall back on calls above, as on an older kernel or another file system.
+        // These calls fail as on an older kernel or another file system, so that programs fall back on the calls above.
         SYS_clone3 | SYS_rseq | SYS_copy_file_range | SYS_openat2 | SYS_epoll_pwait2
         | SYS_io_uring_setup | SYS_pidfd_open | SYS_getcpu | SYS_CACHESTAT => Err(ENOSYS),
         SYS_sendfile | SYS_splice => Err(EINVAL),
@@ -131,11 +131,11 @@ fn execute(call: &mut Call) -> Outcome {
     }
 }
 
-/// The first line in which the traces of two runs differ shows what has leaked into them.
+/// Appends a call to the trace. The first line in which the traces of two runs differ shows the source of nondeterminism.
 fn trace(path: &str, call: &Call, outcome: Outcome) -> io::Result<()> {
     let name = match call.number() {
         SYS_openat | SYS_newfstatat | SYS_statx => call.pointer(1).string(),
-        // In the child, the calls of the library are trapped again.
+        // The child of a fork is not traced, because trapping is already on again there, and would catch the library's own calls.
         SYS_clone | SYS_fork | SYS_vfork if outcome == Ok(0) => return Ok(()),
         _ => c"",
     };

@@ -16,7 +16,7 @@ use crate::world::Errno;
 use crate::world::disk::FileId;
 use crate::world::disk::names::{Change, Removed};
 
-/// The path in an argument, which follows a directory's descriptor if `is_relative_to_descriptor`.
+/// Returns the path in argument `index`. If `is_relative_to_descriptor`, the preceding argument is the descriptor of its base directory.
 pub fn path_argument(call: &Call, index: usize, is_relative_to_descriptor: bool) -> PathBuf {
     let base = match is_relative_to_descriptor.then(|| call.int(index - 1)) {
         None | Some(AT_FDCWD) => PathBuf::from("."),
@@ -30,7 +30,7 @@ pub fn path_argument(call: &Call, index: usize, is_relative_to_descriptor: bool)
 struct Entry {
     directory: FileId,
     path: PathBuf,
-    /// What has the name so far.
+    /// The file that has this name before the call, if any.
     old: Option<Metadata>,
 }
 
@@ -45,7 +45,7 @@ impl Entry {
         Some(Self { directory, old: path.symlink_metadata().ok(), path })
     }
 
-    /// Waits until the disk admits a change. `None` leaves it to the kernel to reject the path.
+    /// Waits until the disk admits a change, and looks the name up. For an invalid path this returns `None`, so that the kernel rejects it.
     fn admit(path: &Path) -> Result<Option<Self>, Errno> {
         if let Some(Ok(directory)) = path.parent().map(Path::metadata) {
             admit_change(directory.dev())?;
@@ -60,7 +60,7 @@ impl Entry {
         })??
     }
 
-    /// `source` is the directory from which a rename has moved the entry.
+    /// Records a change in the disk's journal. `source` is the directory from which a rename has moved the entry, and otherwise the entry's own.
     fn record(&self, source: FileId, change: Option<Change>) {
         on_disk(source.device, |disk| disk.record([source.inode, self.directory.inode], change));
         if let Some(old) = self.old.as_ref().filter(|old| old.is_dir() || old.nlink() == 1) {
@@ -89,7 +89,7 @@ pub fn open(call: &Call) -> Outcome {
         file.write_all_at(text.as_bytes(), 0).map_err(errno)?;
         return Ok(file.into_raw_fd() as usize);
     }
-    // Before Linux 6.6, tmpfs rejects direct I/O.
+    // `O_DIRECT` is always removed, because tmpfs rejects it before Linux 6.6.
     if flags & (O_ACCMODE | O_CREAT) == O_RDONLY {
         return call.forward_with(index + 1, flags & !O_DIRECT);
     }
@@ -100,7 +100,7 @@ pub fn open(call: &Call) -> Outcome {
         Some(existing) => existing.is_file().then(|| existing.dev()),
         None => entry.as_ref().map(|entry| entry.directory.device),
     };
-    // The library reads what a write replaces, and truncates the file itself.
+    // The file is opened for reading too, and without `O_TRUNC`: the library saves what a write replaces, and truncates the file itself.
     let has_cache = device.and_then(|device| on_disk(device, |disk| disk.has_cache)) == Some(true);
     let access =
         if has_cache && flags & O_ACCMODE == O_WRONLY { O_RDWR } else { flags & O_ACCMODE };
@@ -133,7 +133,7 @@ pub fn create(call: &Call) -> Outcome {
     call.forward().inspect(|_| entry.iter().for_each(Entry::record_creation))
 }
 
-/// A directory of ext4 takes a block.
+/// Whether a new directory has no space. As on ext4, a directory needs one block.
 fn is_on_full_disk(entry: &Entry) -> bool {
     let Some(Ok(directory)) = entry.path.parent().map(File::open) else { return false };
     on_disk(entry.directory.device, |disk| disk.free_bytes(&kernel::file_system(&directory)))

@@ -15,7 +15,7 @@ use crate::world::{Pid, clocks::Clock};
 /// Where `si_pid` is in a `siginfo_t` that is read as integers.
 const SIGINFO_PID_INDEX: usize = 4;
 
-/// Every futex is private to its process.
+/// Serves `futex`. Every futex is treated as private to its process.
 pub fn futex(call: &Call) -> Outcome {
     let (word, operation) = (call.pointer(0), call.int(1));
     let channel = Channel::Futex(world().thread().pid, word.address());
@@ -46,7 +46,8 @@ pub fn futex(call: &Call) -> Outcome {
     turn::wait(call, &[channel], deadline).map(|()| 0)
 }
 
-/// `vfork` becomes `fork`, since the parent must not wait in the kernel. So `posix_spawn` shows a missing program as exit code 127.
+/// Serves `clone`, `fork` and `vfork`. The last becomes `fork`, since the parent must not wait in the kernel.
+/// As a result, `posix_spawn` reports a missing program as exit code 127.
 pub fn clone(call: &Call) -> Outcome {
     let asked = if call.number() == libc::SYS_clone { call.int(0) } else { libc::SIGCHLD };
     let is_thread = asked & CLONE_THREAD != 0;

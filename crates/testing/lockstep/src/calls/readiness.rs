@@ -18,7 +18,7 @@ use crate::world::epoll::{Epoll, EpollId};
 use crate::world::process::Descriptor;
 use crate::world::scheduler::Channel;
 
-/// For each set of `select`: what it asks for, and what makes a descriptor ready.
+/// For each set of `select`: the `poll` events that it requests, and those that make a descriptor ready.
 const SELECT_SETS: [(i16, i16); 3] =
     [(POLLIN, POLLIN | POLLHUP | POLLERR), (POLLOUT, POLLOUT | POLLERR), (POLLPRI, POLLPRI)];
 
@@ -26,15 +26,15 @@ fn after_milliseconds(timeout: i32) -> Deadline {
     u64::try_from(timeout).map_or(Deadline::NEVER, |timeout| Deadline::after(timeout * MILLISECOND))
 }
 
-/// `look` returns how many descriptors are ready, and names the channels on which that can change.
+/// Waits until a descriptor is ready or the deadline passes. `count_ready` returns how many are ready, and adds the channels on which that can change.
 fn until_ready(
     call: &Call,
     deadline: Deadline,
-    mut look: impl FnMut(&mut Vec<Channel>) -> Outcome,
+    mut count_ready: impl FnMut(&mut Vec<Channel>) -> Outcome,
 ) -> Outcome {
     loop {
         let mut channels = Vec::new();
-        if let count @ 1.. = look(&mut channels)? {
+        if let count @ 1.. = count_ready(&mut channels)? {
             return Ok(count);
         }
         match turn::wait(call, &channels, deadline) {

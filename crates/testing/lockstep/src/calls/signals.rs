@@ -1,4 +1,4 @@
-//! Signals. They stay pending in the kernel until a thread with the turn returns to the program. Stopping is virtual.
+//! Signals. A signal stays pending in the kernel until a thread with the turn returns to the program. SIGSTOP and SIGCONT are only simulated.
 
 use libc::{SIGCHLD, SIGCONT, SIGKILL, SIGSTOP, SIGSYS, SIGURG, SIGWINCH};
 
@@ -12,7 +12,7 @@ const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
-/// The action for a signal that interrupts the call.
+/// Returns the action of a pending signal that would interrupt the call, if there is one.
 pub fn deliverable(call: &Call) -> Option<SignalAction> {
     let pending = kernel::pending_signals() & !call.context.signal_mask;
     (1..=64).filter(|signal| pending & bit(*signal) != 0).find_map(|signal| {
@@ -41,7 +41,7 @@ pub fn restarts(call: &Call) -> bool {
         && deliverable(call).is_some_and(|action| action.flags & SA_RESTART as u64 != 0)
 }
 
-/// The program can neither handle nor block SIGSYS.
+/// Serves `rt_sigaction`. The program can neither handle nor block SIGSYS, with which the library traps its calls.
 pub fn set_action(call: &Call) -> Outcome {
     let mut action = call.pointer(1).read::<SignalAction>().ok().filter(|_| call.int(0) != SIGSYS);
     if let Some(action) = &mut action {
@@ -72,7 +72,7 @@ pub fn set_stack(call: &mut Call) -> Outcome {
     Ok(0)
 }
 
-/// The mask of `sigsuspend` stays in force afterwards. Shells set their own next.
+/// Serves `pause` and `sigsuspend`. Unlike in Linux, the mask of `sigsuspend` stays in force afterwards. Shells set their own mask next anyway.
 pub fn suspend(call: &mut Call) -> Outcome {
     if call.number() == libc::SYS_rt_sigsuspend {
         call.context.signal_mask = call.pointer(0).read::<u64>()? & !bit(SIGSYS);
@@ -85,7 +85,7 @@ pub fn suspend(call: &mut Call) -> Outcome {
 
 pub fn kill(call: &Call) -> Outcome {
     let (target, signal) = (call.int(0), call.int(1));
-    // The kernel checks that the target exists, and the permission.
+    // With signal 0, the kernel only checks that the target exists and may be signalled.
     kernel::kill(target, 0)?;
     let me = world().thread().pid;
     let group = if target == 0 { kernel::process_group(me) } else { Some(-target) };

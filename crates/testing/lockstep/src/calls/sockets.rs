@@ -72,7 +72,7 @@ fn serve_at_once(call: &Call, network: &mut Network, socket: SocketId) -> Result
 
 fn accept(call: &Call, listener: SocketId) -> Outcome {
     let flags = if call.number() == SYS_accept4 { call.int(3) } else { 0 };
-    // Without a free descriptor, the connection stays in the queue.
+    // The descriptor is allocated first, so that the connection stays in the queue if there is no free one.
     let fd = kernel::tcp_socket(flags)? as RawFd;
     let accepted =
         retry(call, Channel::Socket(listener), SO_RCVTIMEO, || world().network.accept(listener));

@@ -8,7 +8,7 @@ use crate::trap::shared::world;
 use crate::turn::{self, Deadline};
 use crate::world::clocks::{Clock, MICROSECOND, MILLISECOND, Nanos, SECOND};
 
-/// Computing takes no time, so a thread that reads a clock more often within one turn is taken to wait for it.
+/// Computing takes no virtual time, so a thread that reads a clock more often than this in one turn is assumed to be busy-waiting, and must yield.
 const READINGS_PER_TURN_MAX: u32 = 1000;
 /// The unit of `times`.
 const TICK: Nanos = 10 * MILLISECOND;
@@ -35,19 +35,19 @@ pub fn from_timeval(time: timeval) -> Nanos {
     })
 }
 
-/// For a `timespec` that is a duration, or null.
+/// Returns the deadline for a `timespec` that is a duration. A null pointer means no deadline.
 pub fn timeout(pointer: Pointer) -> Deadline {
     pointer.read().map(from_timespec).map_or(Deadline::NEVER, Deadline::after)
 }
 
-/// Counts a reading.
+/// Counts a reading of a clock, and returns whether the thread appears to be busy-waiting.
 pub fn is_spinning() -> bool {
     let mut world = world();
     world.clock_readings += 1;
     world.clock_readings > READINGS_PER_TURN_MAX
 }
 
-/// Takes back the reading for a line of output, so that a replay with more verbose logs keeps its schedule.
+/// Uncounts the clock reading for the timestamp of a log line, so that a replay with more verbose logs keeps its schedule.
 pub fn excuse_timestamp() {
     let mut world = world();
     world.clock_readings = world.clock_readings.saturating_sub(1);

@@ -48,7 +48,7 @@ pub fn is_blocking(call: &Call) -> bool {
         && kernel::status_flags(call.fd()).is_ok_and(|flags| flags & O_NONBLOCK == 0)
 }
 
-/// If the descriptor is blocking, this repeats `attempt` until it no longer fails with `EAGAIN`, or until the socket's timeout.
+/// Calls `attempt`. For a blocking descriptor, this waits and repeats it while it fails with `EAGAIN`, at most until the socket's timeout.
 pub fn retry<T>(
     call: &Call,
     channel: Channel,
@@ -75,7 +75,7 @@ pub fn retry<T>(
     }
 }
 
-/// Acts on a descriptor of the kernel when that does not block, and wakes the other side.
+/// Waits until a descriptor that the kernel implements is ready, calls `act`, and wakes the threads that wait on the other end.
 pub fn when_ready(
     call: &Call,
     channel: Channel,
@@ -111,7 +111,7 @@ pub fn write(call: &Call) -> Outcome {
         vectors(call)?.iter().map(|vector| vector.start.bytes(vector.length)).collect();
     let written = match classify(call, call.fd())? {
         Descriptor::Socket(socket) => send(call, socket, &parts),
-        // Its counter never fills.
+        // A write to an eventfd never blocks, because its counter never fills.
         Descriptor::Stream(channel @ Channel::EventFd(_)) => {
             call.forward().inspect(|_| world().scheduler.wake_all(channel))
         }
@@ -128,7 +128,7 @@ pub fn write(call: &Call) -> Outcome {
     Ok(written)
 }
 
-/// A blocking write takes all bytes. `write` is given those that are left.
+/// Repeats `write` with the remaining bytes until all are written, as a blocking descriptor requires.
 fn write_all(call: &Call, parts: &[&[u8]], mut write: impl FnMut(&[&[u8]]) -> Outcome) -> Outcome {
     let mut written = write(parts)?;
     if written < parts.iter().map(|part| part.len()).sum() && is_blocking(call) {

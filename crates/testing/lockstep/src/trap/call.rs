@@ -64,7 +64,7 @@ impl<'handler> Call<'handler> {
         self.int(0)
     }
 
-    /// One of the program's descriptors, which stays open.
+    /// Borrows one of the program's descriptors as a `File`, without closing it afterwards.
     pub fn file(&self, fd: RawFd) -> Result<ManuallyDrop<File>, Errno> {
         // SAFETY: The number is not -1, and the file is never dropped.
         (fd >= 0).then(|| ManuallyDrop::new(unsafe { File::from_raw_fd(fd) })).ok_or(libc::EBADF)
@@ -74,7 +74,7 @@ impl<'handler> Call<'handler> {
         self.context.registers[REG_RAX as usize] = outcome.unwrap_or_else(|errno| -errno as usize);
     }
 
-    /// The program repeats the call after its signal handlers have run.
+    /// Makes the program repeat the call after its signal handlers have run.
     pub fn restart(self) {
         self.context.registers[REG_RIP as usize] -= SYSCALL_INSTRUCTION_BYTES;
     }
@@ -89,7 +89,7 @@ impl<'handler> Call<'handler> {
         unsafe { syscall(self.number, self.arguments) }
     }
 
-    /// Forwards it with other flags, another command of the same layout, or another timeout.
+    /// Forwards the call with one integer argument replaced: the flags, the timeout, or a command with the same layout.
     pub fn forward_with(&self, index: usize, value: i32) -> Outcome {
         let mut arguments = self.arguments;
         arguments[index] = value as usize;

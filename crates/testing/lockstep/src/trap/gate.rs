@@ -55,7 +55,7 @@ unsafe extern "C" {
     fn lockstep_gate_end();
 }
 
-/// The addresses of the instructions.
+/// The address range of the gate's instructions, whose system calls the kernel does not trap.
 pub fn range() -> std::ops::Range<usize> {
     lockstep_syscall as *const () as usize..lockstep_gate_end as *const () as usize
 }
@@ -69,7 +69,7 @@ pub fn decode(result: isize) -> Result<usize, Errno> {
     if (-4095..0).contains(&result) { Err(-result as Errno) } else { Ok(result as usize) }
 }
 
-/// Unlike libc, this also works without the turn.
+/// Makes a system call through the gate. Unlike a call through libc, this also works without the turn.
 ///
 /// # Safety
 /// The arguments must be what the call's manual page demands.

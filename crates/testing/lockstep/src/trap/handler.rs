@@ -14,7 +14,7 @@ const PR_SET_SYSCALL_USER_DISPATCH: usize = 59;
 const PR_SYS_DISPATCH_ON: usize = 1;
 const SA_RESTORER: u64 = 0x0400_0000;
 
-/// The kernel reads this at each system call. It is false while the library runs, which can therefore use `std`.
+/// The selector that the kernel reads at each system call. It is false while the library runs, so that the library can use `std`.
 static IS_TRAPPING: AtomicBool = AtomicBool::new(false);
 
 /// Prepares a new program, whose calls are trapped from `start_trapping` on.
@@ -39,7 +39,7 @@ pub fn start_trapping() {
     IS_TRAPPING.store(true, Relaxed);
 }
 
-/// Neither a thread nor a process inherits the setting.
+/// Enables trapping for the calling thread. Neither a new thread nor a new process inherits that setting.
 fn enable_for_thread() -> Result<(), Errno> {
     let gate = gate::range();
     let arguments = [

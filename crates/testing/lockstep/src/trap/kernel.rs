@@ -24,7 +24,7 @@ pub struct SignalAction {
 
 const MASK_BYTES: usize = size_of::<u64>();
 
-/// For the calls in this file that take no address.
+/// Makes a system call whose arguments are all integers, not addresses.
 fn with_integers<const N: usize>(number: i64, arguments: [i64; N]) -> Outcome {
     // SAFETY: Such a call touches no memory.
     unsafe { syscall(number, arguments.map(|argument| argument as usize)) }
@@ -46,7 +46,7 @@ unsafe fn fetch<T: Plain, const N: usize>(
     }
 }
 
-/// Does not allocate.
+/// Reads an environment variable without allocating.
 pub fn variable(name: &CStr) -> Option<&'static CStr> {
     // SAFETY: It is called before `main`, when the strings are those on the first stack, which are never freed.
     unsafe { libc::getenv(name.as_ptr()).as_ref().map(|value| CStr::from_ptr(value)) }
@@ -100,7 +100,7 @@ pub fn has_ended(pid: Pid, timeout_ms: i32) -> bool {
     }
 }
 
-/// A child that has ended, with its wait status.
+/// Reaps a child that has ended, and returns its process id and wait status.
 pub fn reap() -> Option<(Pid, i32)> {
     let mut status = 0;
     // SAFETY: The call writes one integer.
@@ -108,7 +108,7 @@ pub fn reap() -> Option<(Pid, i32)> {
     (pid > 0).then_some((pid, status))
 }
 
-/// Returns the previous mask.
+/// Sets the signal mask of the calling thread, and returns the previous one.
 pub fn set_signal_mask(mask: u64) -> u64 {
     // SAFETY: The call reads one mask and writes one.
     unsafe {
@@ -141,7 +141,7 @@ pub fn tcp_socket(flags: i32) -> Outcome {
     with_integers(libc::SYS_socket, [libc::AF_INET.into(), (libc::SOCK_STREAM | flags).into()])
 }
 
-/// `SO_RCVTIMEO` or `SO_SNDTIMEO`. It is zero for other descriptors than sockets.
+/// Reads `SO_RCVTIMEO` or `SO_SNDTIMEO`. The result is zero if the descriptor is not a socket.
 pub fn socket_timeout(fd: RawFd, option: i32) -> libc::timeval {
     let mut length = size_of::<libc::timeval>() as u32;
     // SAFETY: The call writes at most `length` bytes, and the length.
@@ -178,7 +178,7 @@ pub fn file_system(file: &File) -> libc::statfs {
     unsafe { fetch(libc::SYS_fstatfs, |result| [file.as_raw_fd() as usize, result]) }
 }
 
-/// The parts of a range of bytes that are no holes. The file keeps its position.
+/// Returns the parts of a range of bytes that are not holes. The file keeps its position.
 pub fn extents(mut file: &File, mut bytes: Range<u64>) -> Vec<Range<u64>> {
     let fd = file.as_raw_fd();
     let seek = |offset: u64, whence: i32| {

@@ -61,7 +61,7 @@ impl Pointer {
         (self.0 != 0).then_some(self)
     }
 
-    /// The address of an element, if this is that of an array.
+    /// The address of element `index` of the array that begins at this address.
     pub fn element<T>(self, index: usize) -> Self {
         Self(self.0 + index * size_of::<T>())
     }
@@ -76,7 +76,7 @@ impl Pointer {
         (0..count).map(|index| self.element::<T>(index).read()).collect()
     }
 
-    /// Does nothing for null, by which a program declines a result.
+    /// Writes a result. This does nothing for a null pointer, with which a program declines the result.
     pub fn write<T: Plain>(self, value: T) {
         if self.0 != 0 {
             // SAFETY: The program lets the call write its result there.

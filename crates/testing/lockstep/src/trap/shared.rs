@@ -8,20 +8,20 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, Ordering::R
 
 use crate::world::World;
 
-/// Far from where the kernel, glibc, mimalloc and a JVM put their mappings.
+/// The address of the mapping, far from where the kernel, glibc, mimalloc and a JVM put theirs.
 const ADDRESS: usize = 0x6000_0000_0000;
-/// The file is sparse.
+/// The size of the mapping. Its file is sparse, so only the used part takes memory.
 const BYTES: usize = 64 << 30;
 const THREADS_MAX: usize = 1 << 15;
 const ALIGNMENT: usize = 16;
 
 static IS_MAPPED: AtomicBool = AtomicBool::new(false);
 
-/// The part that may be used without the turn.
+/// The part of the shared memory that may be used without the turn.
 pub struct Turn {
     /// The futex on which each thread waits for the turn.
     pub words: [AtomicU32; THREADS_MAX],
-    /// The process and the thread that have it.
+    /// The process and the thread that have the turn.
     pub pid: AtomicI32,
     pub tid: AtomicI32,
     pub switches: AtomicU64,
@@ -29,7 +29,7 @@ pub struct Turn {
     pub has_failed: AtomicBool,
 }
 
-/// Zeros are a valid value.
+/// The start of the shared memory. All zeros are a valid value, so a new file needs no initialization.
 #[repr(align(4096))]
 struct Header {
     turn: Turn,
@@ -82,13 +82,14 @@ pub fn set_world(world: World) {
     header().world.set(Some(Box::leak(Box::new(RefCell::new(world)))));
 }
 
-/// The caller has the turn, and drops the result before it passes the turn.
+/// Borrows the world. The caller must have the turn, and must drop the result before it passes the turn.
 #[track_caller]
 pub fn world() -> RefMut<'static, World> {
     header().world.get().expect("the first process creates the world").borrow_mut()
 }
 
-/// The program's `malloc` is out of the question: other processes cannot see its memory, and a trapped call may come from within it.
+/// The library's allocator, in the shared memory.
+/// The program's `malloc` cannot be used: other processes cannot see its memory, and a trapped call may come from within it.
 struct Heap;
 
 #[global_allocator]

@@ -17,7 +17,7 @@ const JUMP_BYTES: usize = 5;
 #[unsafe(link_section = ".init_array")]
 static CONSTRUCTOR: extern "C" fn() = crate::start::join_run;
 
-/// `std::random_device`, which would ask the processor. RocksDB makes its session ids with it.
+/// Replaces `std::random_device`, which would get its numbers from the processor. RocksDB makes its session ids with it.
 // SAFETY: It has the signature of the function in libstdc++ that it replaces.
 #[unsafe(export_name = "_ZNSt13random_device9_M_getvalEv")]
 extern "C" fn random_device(_this: usize) -> u32 {
@@ -36,7 +36,7 @@ pub fn redirect_vdso() -> io::Result<()> {
     // SAFETY: The call only looks up what is loaded.
     let vdso =
         unsafe { libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD) };
-    // The vDSO may be sealed against `mprotect`.
+    // The code is patched through `/proc/self/mem`, because the vDSO may be sealed against `mprotect`.
     let memory = File::options().write(true).open("/proc/self/mem")?;
     for (name, replacement) in replacements {
         // SAFETY: The handle is valid, or null for the default search.
@@ -50,7 +50,7 @@ pub fn redirect_vdso() -> io::Result<()> {
     Ok(())
 }
 
-/// This runs as a part of the program, so the `sched_yield` is trapped.
+/// Reads a clock for the vDSO. This runs as a part of the program, so the `sched_yield` is trapped and passes the turn.
 fn read(clock: libc::clockid_t) -> u64 {
     if time::is_spinning() {
         std::thread::yield_now();
@@ -82,7 +82,7 @@ extern "C" fn getcpu(cpu: Pointer, node: Pointer) -> i32 {
 }
 
 extern "C" fn getrandom(buffer: Pointer, length: usize) -> isize {
-    // Null asks for the size of the caller's state.
+    // With a null buffer, the caller asks for the size of its state. The error makes it use the system call instead.
     if buffer.non_null().is_none() {
         return -libc::ENOSYS as isize;
     }

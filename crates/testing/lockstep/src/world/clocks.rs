@@ -23,7 +23,7 @@ pub enum Clock {
 impl Clock {
     pub const ALL: [Self; 3] = [Self::TimeOfDay, Self::Monotonic, Self::SinceBoot];
 
-    /// `None` for the clocks of CPU time.
+    /// Maps a clock id of Linux to a clock. Returns `None` for the clocks of CPU time.
     pub fn from_id(id: libc::clockid_t) -> Option<Self> {
         match id {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => {
@@ -57,7 +57,7 @@ impl Clocks {
         self.0[clock as usize] += nanos;
     }
 
-    /// The time of day keeps its error, as a hardware clock does.
+    /// Resets the clocks that count from the boot. The time of day keeps its error, as a hardware clock does.
     pub fn reboot(&mut self, now: Nanos) {
         for clock in [Clock::Monotonic, Clock::SinceBoot] {
             self.0[clock as usize] = BOOT_DURATION.cast_signed() - now.cast_signed();

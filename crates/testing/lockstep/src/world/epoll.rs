@@ -12,7 +12,7 @@ pub type EpollId = u64;
 
 #[derive(Default)]
 pub struct Epoll {
-    /// What announces an event on each descriptor that the kernel watches.
+    /// For each descriptor that the kernel watches, the channel on which its events are announced.
     pub channels: BTreeMap<RawFd, Channel>,
     pub interests: BTreeMap<SocketId, epoll_event>,
     /// Sockets that may be ready.

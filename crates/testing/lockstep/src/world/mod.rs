@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// Acts on the network, and wakes those who wait for the sockets that this has changed.
+    /// Acts on the network, and wakes the threads that wait for the sockets that this has changed.
     pub fn with_network<T>(&mut self, act: impl FnOnce(&mut Network) -> T) -> T {
         self.network.now = self.scheduler.now;
         let result = act(&mut self.network);

@@ -7,7 +7,7 @@ use super::{disk::FileId, epoll::EpollId, random::Random, scheduler::Channel, tc
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Descriptor {
-    /// The kernel has an unconnected TCP socket in its place, which keeps the flags and options.
+    /// A virtual TCP socket. The kernel has an unconnected socket in its place, which keeps the flags and options.
     Socket(SocketId),
     Epoll(EpollId),
     /// A pipe, an eventfd or another socket, which the kernel implements and on which a call can block.
@@ -23,9 +23,9 @@ pub enum Descriptor {
 pub enum Event {
     /// The process is about to send on a TCP connection.
     Send,
-    /// It is about to sync a file or directory.
+    /// The process is about to sync a file or directory.
     Sync,
-    /// It has written this text to its standard output or error.
+    /// The process has written this text to its standard output or error.
     Output(String),
 }
 

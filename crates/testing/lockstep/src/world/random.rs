@@ -1,6 +1,6 @@
 //! The seeded random numbers, and the digests by which two runs are compared.
 
-/// SplitMix64, so that no update of a dependency changes what a seed does.
+/// A SplitMix64 generator. It is implemented here so that no update of a dependency changes what a seed does.
 pub struct Random(pub u64);
 
 impl Random {
@@ -21,7 +21,7 @@ impl Random {
         self.below(count) == 0
     }
 
-    /// Between a half and one and a half of `mean`.
+    /// Returns a number between a half and one and a half times `mean`.
     pub fn around(&mut self, mean: u64) -> u64 {
         mean / 2 + self.below(mean)
     }
@@ -32,7 +32,7 @@ impl Random {
         }
     }
 
-    /// A line as in `/proc/sys/kernel/random/uuid`.
+    /// Returns a random UUID with a line end, as `/proc/sys/kernel/random/uuid` does.
     pub fn uuid(&mut self) -> String {
         let [a, b, c, d, e] = [32, 16, 12, 12, 48].map(|bits| self.below(1 << bits));
         format!("{a:08x}-{b:04x}-4{c:03x}-8{d:03x}-{e:012x}\n")

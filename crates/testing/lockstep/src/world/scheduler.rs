@@ -9,7 +9,7 @@ use super::{MachineId, Pid, disk::Device, epoll::EpollId, tcp::SocketId};
 /// A small number, which is used again after its thread has ended.
 pub type ThreadId = usize;
 
-/// From a wake-up until the thread runs, on an idle machine and on a busy one.
+/// The mean time from a wake-up until the thread runs, on an idle machine and on a busy one.
 const LATENCY: Nanos = 20 * MICROSECOND;
 const BUSY_LATENCY: Nanos = 2 * MILLISECOND;
 /// One in so many wake-ups finds the machine busy.
@@ -22,11 +22,11 @@ pub enum Channel {
     Socket(SocketId),
     Epoll(EpollId),
     EventFd(u64),
-    /// By inode number.
+    /// A pipe, by its inode number.
     Pipe(u64),
     /// Any rare event in the kernel: a process has ended, or a Unix socket was used.
     Kernel,
-    /// Any UDP socket was used. That is not rare, and every tokio runtime waits for a Unix socket.
+    /// Any UDP socket was used. This is separate from `Kernel`, because it is frequent, and would wake every tokio runtime, which waits for a Unix socket.
     Udp,
     /// The faults of a disk have changed.
     Disk(Device),
@@ -49,9 +49,9 @@ pub struct Thread {
     pub machine: MachineId,
     /// The futex on which `pthread_join` waits.
     pub exit_futex: usize,
-    /// Why its last wait has ended.
+    /// Why the thread's last wait has ended.
     pub wakeup: Wakeup,
-    /// How often it has waited, which Linux counts as voluntary context switches.
+    /// How often the thread has waited, which Linux counts as voluntary context switches.
     pub waits: u64,
     due: Option<Nanos>,
     channels: Vec<Channel>,
@@ -64,7 +64,7 @@ pub struct Scheduler {
     pub digest: Digest,
     threads: Vec<Option<Thread>>,
     queue: BTreeSet<(Nanos, ThreadId)>,
-    /// In the order of their arrival.
+    /// The threads that wait on each channel, in the order of their arrival.
     waiters: BTreeMap<Channel, Vec<ThreadId>>,
     /// Stopped processes, with their threads that have become due since.
     stopped: BTreeMap<Pid, Vec<ThreadId>>,
@@ -72,7 +72,7 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// The main thread of `first` has the turn.
+    /// Creates a scheduler in which the main thread of `first` has the turn.
     pub fn new(first: Pid, random: Random) -> Self {
         Self {
             now: 0,
@@ -115,7 +115,7 @@ impl Scheduler {
         self.threads[id] = None;
     }
 
-    /// The running thread waits for an event on one of the channels.
+    /// Makes the running thread wait for an event on one of the channels, or for the timeout.
     pub fn wait(&mut self, channels: &[Channel], timeout: Option<Nanos>) {
         let id = self.running;
         for channel in channels {
@@ -130,7 +130,7 @@ impl Scheduler {
         }
     }
 
-    /// Returns how many threads were woken.
+    /// Wakes up to `count_max` threads that wait on a channel, and returns their number.
     pub fn wake(&mut self, channel: Channel, count_max: usize) -> usize {
         let mut count = 0;
         while count < count_max
@@ -148,7 +148,7 @@ impl Scheduler {
         self.wake(channel, usize::MAX);
     }
 
-    /// Lets a thread look at its signals. It keeps waiting for events until it runs, so that it misses none.
+    /// Makes a thread due, so that it checks its signals. It keeps waiting for events until it runs, so that it misses none.
     pub fn interrupt(&mut self, tid: Pid) {
         let Some((id, _)) = self.threads().find(|(_, thread)| thread.tid == tid) else { return };
         if id == self.running || self.thread(id).wakeup != Wakeup::Timeout {

@@ -31,14 +31,15 @@ impl World {
             prefix: String::new(),
             started: self.cluster.now(),
         };
-        let (candidates, _) = self.cluster.look(|ns| conversion::page(ns, &selection, None))?;
+        let (candidates, _) = self.cluster.with_ns(|ns| conversion::page(ns, &selection, None))?;
         ensure!(!candidates.is_empty(), "there is nothing to convert");
         for candidate in candidates {
-            let Some(key) = self.cluster.look(|ns| candidate.find(ns, (VOLUME, BUCKET), target))?
+            let Some(key) =
+                self.cluster.with_ns(|ns| candidate.find(ns, (VOLUME, BUCKET), target))?
             else {
                 continue;
             };
-            if let Some(step) = self.cluster.look(|ns| Step::discard(ns, SLOT))? {
+            if let Some(step) = self.cluster.with_ns(|ns| Step::discard(ns, SLOT))? {
                 round.write(step.into_request()).await?;
             }
             let blocks = self.copy(&round, &key, target, None).await?;
@@ -46,7 +47,7 @@ impl World {
             round
                 .write(Step::swap(&key, (SLOT, self.cluster.now()), blocks, 0).into_request())
                 .await?;
-            // A listing of versions does not show that their blocks have changed.
+            // The cached reads are dropped, because a listing of versions does not show that their blocks have changed.
             self.reads.take();
         }
         Ok(())
@@ -57,19 +58,19 @@ impl World {
         self.replace_run(&round, &Task::new(VOLUME, BUCKET, path, Goal::Merge)).await
     }
 
-    /// Does what the leader must do before it logs a truncate or concat.
+    /// Rewrites the blocks that the leader must rewrite before it logs a truncate or concat.
     pub(super) async fn make_way(&self, change: &Change) -> Result<()> {
-        for task in self.cluster.look(|ns| Task::before(change, ns))? {
+        for task in self.cluster.with_ns(|ns| Task::before(change, ns))? {
             self.replace_run(&self.begin_round("conversions")?, &task).await?;
         }
         Ok(())
     }
 
     async fn replace_run(&self, round: &Round<'_>, task: &Task) -> Result<()> {
-        let run = self.cluster.look(|ns| task.next_run(ns))?;
+        let run = self.cluster.with_ns(|ns| task.next_run(ns))?;
         let run = run.context("no blocks are to be replaced")?;
         let Run { key, target, boundary, .. } = run.clone();
-        if let Some(step) = self.cluster.look(|ns| Step::discard(ns, SLOT))? {
+        if let Some(step) = self.cluster.with_ns(|ns| Step::discard(ns, SLOT))? {
             round.write(step.into_request()).await?;
         }
         let blocks = self.copy(round, &key, target, boundary).await?;
@@ -82,14 +83,14 @@ impl World {
     }
 
     fn check_directory_quotas(&self, key: &KeyInfo, target: ReplicationConfig) -> Result<()> {
-        for demand in self.cluster.look(|ns| directories::of_conversion(key, target, ns))? {
+        for demand in self.cluster.with_ns(|ns| directories::of_conversion(key, target, ns))? {
             self.cluster.lock().om.flush();
-            self.cluster.look(|ns| demand.check(ns, Amount::default()))?;
+            self.cluster.with_ns(|ns| demand.check(ns, Amount::default()))?;
         }
         Ok(())
     }
 
-    /// A reader gets the bytes that it has opened. It may fail only if the file is removed, or the grace period of a conversion ends.
+    /// Checks that a slow reader gets the bytes that it has opened. It may fail only if the file is removed, or the grace period of a conversion ends.
     pub(super) async fn read_slowly(&self, path: Path) -> Result<()> {
         let key = self.owner.stored_key(VOLUME, BUCKET, path, false).await?;
         let (file, opened) = (

@@ -14,7 +14,7 @@ use crate::oracle::{Id, Leased};
 use crate::step::{Nth, Path, Replication, Slot, Units};
 use crate::world::{BUCKET, READER, VOLUME, World};
 
-/// Each stream has a client of its own.
+/// The name of a task's HDFS client. Each task has a client of its own.
 fn client_of(task: u64) -> String {
     format!("client-{task}")
 }
@@ -26,7 +26,7 @@ impl World {
         Ok(self.owner.change_inode(&change, None).await?)
     }
 
-    /// A lease that the next search finds abandoned.
+    /// Returns a lease whose hard limit is so short that the next search finds it abandoned.
     fn lease(&self) -> Lease {
         Lease { client: client_of(self.oracle().task), hard_limit_ms: 1, ..Lease::default() }
     }
@@ -61,7 +61,7 @@ impl World {
             must_exist: false,
             lease: is_leased.then(|| self.lease()),
         };
-        // An erasure-coded file takes no hsync.
+        // An erasure-coded file does not support hsync, so its writer is not protected.
         if is_leased && replication != Replication::Ec {
             self.oracle().protect_writer();
         }
@@ -150,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    /// The oracle assumes that files belong to their writer, whose overwrites keep their ACLs.
+    /// Changes the owner of a directory. Files are excluded, because the oracle assumes that they belong to their writer, whose overwrites keep their ACLs.
     pub(super) async fn set_owner(&self, path: Path) -> Result<()> {
         ensure!(self.oracle().bucket.live.directories.contains(path), "it is no directory");
         let owner = Owner { user: Some(READER.to_owned()), group: None };
@@ -163,7 +163,7 @@ impl World {
         let entries = vec![format!("user:{READER}:{}", Access::from_bits(bits).symbol())];
         let edit = AclEdit { kind: acl_edit::Kind::Modify.into(), entries };
         self.change(path, Action::EditAcl(edit)).await?;
-        // The mode shows the mask.
+        // With an ACL, the mode shows the mask, so the oracle does not predict it.
         self.oracle().edit(path, |file| file.mode = None);
         self.oracle().change_permission(path);
         Ok(())

@@ -1,4 +1,4 @@
-//! A lease recovery by Java Ozone's client, which chooses the blocks to measure by the lengths of two lists.
+//! A lease recovery as Java Ozone's client performs it. That client chooses the blocks to measure by comparing the block counts of the key and the open key.
 
 use anyhow::{Context, Result};
 use hdds_client::{Replicas, finalize_in_pipeline, longest_replica};

@@ -9,11 +9,11 @@ use crate::pause;
 use crate::step::Nth;
 use crate::world::World;
 
-/// Longer than a run.
+/// How long a backup is protected, which is longer than any run.
 const PROTECTION_MS: u64 = 365 * 24 * 3_600_000;
 const ANNOUNCEMENT_INTERVAL_MS: u64 = 5_000;
 const ANNOUNCEMENTS_BEFORE_RELEASE: u32 = 6;
-/// An administrator takes backups, restores, unprotects and changes identities one after the other.
+/// The name of the lock that serializes backups, restores, unprotects and changes of identities, as one administrator would.
 pub(super) const BACKUPS: &str = "backups";
 
 impl World {
@@ -74,7 +74,7 @@ impl World {
     }
 
     pub(super) async fn release(&self) -> Result<()> {
-        // SCM must hear the new epoch for a while, and not the old one.
+        // Before a release, SCM must have received announcements of only the new epoch for a while.
         for _ in 0..ANNOUNCEMENTS_BEFORE_RELEASE {
             let mut servers = self.cluster.lock();
             servers.skipped_ms += ANNOUNCEMENT_INTERVAL_MS;

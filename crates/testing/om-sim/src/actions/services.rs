@@ -16,14 +16,14 @@ use crate::cluster::{ADMIN, SERVICE, located};
 use crate::pause;
 use crate::world::{BUCKET, VOLUME, World};
 
-/// More than a run creates.
+/// A limit on rows that is higher than any run reaches.
 const ROWS_MAX: usize = 1_000;
 pub const CONVERSION_GRACE: Duration = Duration::from_secs(60);
 
 /// How often the service of snapshots looks for a migration.
 const MIGRATION_POLL: Duration = Duration::from_millis(10);
 
-/// The only round of a service that is under way. It ends with its leader.
+/// A round of a background service. Only one round of a service runs at a time, and its writes fail once the leader has changed.
 pub(super) struct Round<'a> {
     world: &'a World,
     service: &'static str,
@@ -69,7 +69,7 @@ impl World {
 
     pub(super) async fn purge_directories(&self, rows: usize) -> Result<()> {
         let (round, mut walk) = (self.begin_round("directories")?, deletion::TreeWalk::default());
-        while let Some(plan) = self.cluster.look(|ns| walk.next(ns, rows))? {
+        while let Some(plan) = self.cluster.with_ns(|ns| walk.next(ns, rows))? {
             round
                 .write(OmRequest {
                     purge_directories_request: Some(Box::new(plan)),
@@ -80,12 +80,12 @@ impl World {
         Ok(())
     }
 
-    /// A hold does not stop this service, which frees no block by itself.
+    /// Begins a round of the snapshot service. A hold does not stop this service, which frees no block by itself.
     pub(super) fn begin_snapshot_round(&self) -> Result<Round<'_>> {
         self.exclusively("snapshots")
     }
 
-    /// Migrates on each new leader, until no snapshot is in Java Ozone's format.
+    /// Runs the migration, again on each new leader, until no snapshot is in Java Ozone's format.
     pub(super) async fn complete_migration(&self, mut round: Option<Round<'_>>) {
         while let Some(round) = round.as_mut().filter(|_| self.awaits_migration()) {
             tokio::time::sleep(MIGRATION_POLL).await;
@@ -95,9 +95,9 @@ impl World {
     }
 
     async fn migrate(&self, round: &Round<'_>, rows: usize) -> Result<()> {
-        let bucket = self.cluster.look(|ns| ns.bucket(VOLUME, BUCKET))?;
+        let bucket = self.cluster.with_ns(|ns| ns.bucket(VOLUME, BUCKET))?;
         while let Some(mut migration) =
-            self.cluster.look(|ns| Migration::plan(ns, bucket.clone()))?
+            self.cluster.with_ns(|ns| Migration::plan(ns, bucket.clone()))?
         {
             let mut next = || {
                 let servers = self.cluster.lock();
@@ -113,8 +113,8 @@ impl World {
     pub(super) async fn purge_snapshots(&self, rows: usize) -> Result<()> {
         let (round, mut cursor) = (self.begin_snapshot_round()?, purge::Cursor::default());
         self.migrate(&round, rows).await?;
-        let bucket = self.cluster.look(|ns| ns.bucket(VOLUME, BUCKET))?;
-        while let Some(step) = self.cluster.look(|ns| cursor.next(ns, &bucket, rows))? {
+        let bucket = self.cluster.with_ns(|ns| ns.bucket(VOLUME, BUCKET))?;
+        while let Some(step) = self.cluster.with_ns(|ns| cursor.next(ns, &bucket, rows))? {
             round.write(step.into_request()).await?;
         }
         Ok(())
@@ -128,7 +128,7 @@ impl World {
         let mut next = Some(Vec::new());
         while let Some(start) = next {
             let now = self.cluster.now();
-            let found = self.cluster.look(|ns| {
+            let found = self.cluster.with_ns(|ns| {
                 deleted_keys::next_rows(ns, &start, rows, now, CONVERSION_GRACE, backup_index)
             })?;
             if found.rows.is_empty() {
@@ -164,7 +164,7 @@ impl World {
 
     pub(super) async fn expire_open_keys(&self) -> Result<()> {
         let (round, now) = (self.begin_round("open keys")?, self.cluster.now());
-        for plan in self.cluster.look(|ns| deletion::expired_open_keys(ns, now, ROWS_MAX))? {
+        for plan in self.cluster.with_ns(|ns| deletion::expired_open_keys(ns, now, ROWS_MAX))? {
             round
                 .write(OmRequest {
                     delete_open_keys_request: Some(Box::new(plan)),
@@ -179,7 +179,7 @@ impl World {
         let service = if of_hdfs { "abandoned files" } else { "open keys" };
         let (round, now) = (self.begin_round(service)?, self.cluster.now());
         self.cluster.lock().lead_leases();
-        let files = self.cluster.look(|ns| {
+        let files = self.cluster.with_ns(|ns| {
             if of_hdfs { lease::abandoned(ns, now) } else { lease::expired(ns, now, ROWS_MAX) }
         })?;
         let mut result = Ok(());
@@ -214,7 +214,9 @@ impl World {
     pub(super) async fn expire_uploads(&self) -> Result<()> {
         let (round, now) = (self.begin_round("uploads")?, self.cluster.now());
         let expired = self.oracle().bucket.uploads.clone();
-        if let Some(plan) = self.cluster.look(|ns| deletion::expired_uploads(ns, now, ROWS_MAX))? {
+        if let Some(plan) =
+            self.cluster.with_ns(|ns| deletion::expired_uploads(ns, now, ROWS_MAX))?
+        {
             let multipart_uploads_expired_abort_request = Some(Box::new(plan.request));
             round
                 .write(OmRequest {

@@ -102,16 +102,17 @@ impl World {
 
     pub(super) async fn follow_schedule(&self) -> Result<()> {
         let round = self.begin_round("schedules")?;
-        let bucket = self.cluster.look(schedule::buckets)?.pop().context("there is no schedule")?;
+        let bucket =
+            self.cluster.with_ns(schedule::buckets)?.pop().context("there is no schedule")?;
         self.cluster.lock().skipped_ms += INTERVAL_MS;
         let (now, synced) = (self.cluster.now(), self.oracle().synced());
-        if let Some(request) = self.cluster.look(|ns| bucket.creation(ns, now))? {
+        if let Some(request) = self.cluster.with_ns(|ns| bucket.creation(ns, now))? {
             let body = request.create_snapshot_request.clone().unwrap_or_default();
             round.write_as_self(request).await?;
             self.oracle().create_snapshot(body.snapshot_name(), &synced);
         }
         let now = self.cluster.now();
-        for request in self.cluster.look(|ns| bucket.deletions(ns, now))? {
+        for request in self.cluster.with_ns(|ns| bucket.deletions(ns, now))? {
             let body = request.delete_snapshot_request.clone().unwrap_or_default();
             round.write_as_self(request).await?;
             self.oracle().delete_snapshot(body.snapshot_name(), true)?;

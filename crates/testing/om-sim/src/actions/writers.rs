@@ -14,9 +14,9 @@ use crate::world::{BUCKET, VOLUME, World};
 pub struct Writer {
     pub(super) key: KeyWriter,
     pub(super) stream: Id,
-    /// How much of the stream it has. It gets the rest with its next call, as from an HDFS client.
+    /// How many bytes of the stream this writer has been sent. It gets the rest with its next call, as from an HDFS client.
     pub(super) sent: usize,
-    /// The task that opened it.
+    /// The task that opened this writer.
     pub(super) task: u64,
 }
 
@@ -87,7 +87,7 @@ impl World {
         self.writers.borrow_mut().remove(&slot).context("there is no such writer")
     }
 
-    /// A writer that fails is dropped.
+    /// Writes to an open file, and hsyncs it if `syncs` is set. A writer that fails is dropped.
     pub(super) async fn write(&self, slot: Slot, size: Units, syncs: bool) -> Result<()> {
         let (mut writer, data) = (self.take_writer(slot)?, self.new_data(size));
         self.oracle().write(writer.stream, &data);
@@ -116,7 +116,7 @@ impl World {
         Ok(self.oracle().acknowledge(writer.stream, writer.sent, true)?)
     }
 
-    /// The oracle learns the file's length when it is seen closed.
+    /// Recovers a file's lease. The oracle learns the resulting length when it next sees the file closed.
     pub(super) async fn recover_lease(&self, path: Path) -> Result<()> {
         let was_open = self.owner.recover_lease(VOLUME, BUCKET, path, true).await?;
         was_open.then_some(()).context("the file is closed")

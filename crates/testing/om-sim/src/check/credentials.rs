@@ -1,4 +1,4 @@
-//! Has the OM sign with every credential that has ever been valid, as a gateway does.
+//! Checks that valid credentials work and revoked ones fail, by having the OM sign with every credential that has ever been valid, as a gateway does.
 
 use anyhow::Result;
 use om_proto::Status;
@@ -37,7 +37,7 @@ impl World {
         Ok(())
     }
 
-    /// `None` if the OM has no such signer.
+    /// Has the OM sign a fixed text with a credential. Returns `None` if the OM does not know the credential.
     async fn sign(&self, credential: &Credential) -> Result<Option<Response>> {
         let role = credential.role.map(|(name, _)| Kind::Role(name.to_owned()));
         let kinds = [Kind::Key(credential.key.clone())].into_iter().chain(role);

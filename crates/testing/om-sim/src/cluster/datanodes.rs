@@ -25,7 +25,7 @@ use crate::pause;
 use crate::step::Replication;
 
 const PIPELINE: PipelineId = PipelineId(Uuid::from_u128(1));
-/// Few, so that a deletion closes the containers of only some writers.
+/// Containers are small, so that a deletion closes the containers of only some writers.
 const BLOCKS_PER_CONTAINER: usize = 3;
 
 pub fn config_of(replication: Replication) -> ReplicationConfig {
@@ -69,7 +69,7 @@ pub struct BlockStore {
     /// Counts the changes, and serves as the BCSID.
     pub index: u64,
     containers: BTreeMap<i64, Container>,
-    /// By local id and replica index.
+    /// The replicas of blocks, by local id and replica index.
     replicas: BTreeMap<(i64, i32), Replica>,
     /// The index of the last change of every block that was ever allocated.
     changed: BTreeMap<i64, u64>,
@@ -82,8 +82,10 @@ impl BlockStore {
         replication: ReplicationConfig,
         length: u64,
     ) -> KeyLocation {
-        let has_room = |it: &Container| {
-            it.replication == replication && !it.is_closed && it.blocks < BLOCKS_PER_CONTAINER
+        let has_room = |container: &Container| {
+            container.replication == replication
+                && !container.is_closed
+                && container.blocks < BLOCKS_PER_CONTAINER
         };
         let open = self.containers.iter().find(|(_, container)| has_room(container));
         let container_id = open.map_or(self.containers.len() as i64 + 1, |(id, _)| *id);

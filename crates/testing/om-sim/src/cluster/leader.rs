@@ -28,7 +28,7 @@ impl Leader for Serving<'_> {
     type Error = CallError;
 
     fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T {
-        self.cluster.look(look)
+        self.cluster.with_ns(look)
     }
 
     fn own_call(&self) -> RetryKey {
@@ -64,7 +64,7 @@ impl Leader for Serving<'_> {
         Ok(response)
     }
 
-    /// Here the log has the pipelines.
+    /// Returns the response unchanged, because in this simulation the logged blocks already have their pipelines.
     async fn locate_new_blocks(
         &self,
         _: NewBlocks,
@@ -108,9 +108,9 @@ impl Serving<'_> {
 }
 
 impl Servers {
-    /// Provides all that needs no call, and returns the rest.
+    /// Prepares a write as far as that needs no call to a datanode. Returns the query for the lengths of open files, if the write needs them.
     fn prepare(&mut self, user: &str, write: &mut Write) -> Result<Option<Query>, Failure> {
-        // The ids of open keys derive from the time.
+        // The ids of open keys derive from the time, so each write gets a millisecond of its own.
         self.skipped_ms += 1;
         let (Write { operation, request, .. }, term) = (write, self.om.last.term);
         let Needs { blocks, quota, lengths } =
@@ -127,7 +127,7 @@ impl Servers {
         Ok(lengths)
     }
 
-    /// A client id that no other has.
+    /// Returns a new, unique client id.
     pub(super) fn new_client(&mut self) -> [u8; 16] {
         self.clients += 1;
         self.clients.to_be_bytes()

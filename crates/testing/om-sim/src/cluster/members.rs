@@ -15,7 +15,7 @@ use ozone_db::{Batch, Durability, MemoryStore, Range, Store};
 use prost::Message;
 
 const IN_MEMORY: &str = "tables in memory do not fail";
-/// The follower flushes after every so many entries.
+/// The number of log entries between two flushes of the follower.
 const FOLLOWER_FLUSH_ENTRIES: u64 = 7;
 /// The log indexes that a restore skips.
 const SKIPPED_ENTRIES: u64 = 1_000;
@@ -36,7 +36,7 @@ pub struct Members {
     /// How the members were found to differ.
     pub divergence: Option<String>,
     follower: TableCache,
-    /// What replaying the archives of the leader and of the follower gives.
+    /// The databases that would result from replaying the archives of the leader and of the follower.
     archives: [MemoryStore; 2],
     /// The last index that the follower has applied.
     followed: u64,
@@ -138,7 +138,7 @@ impl Members {
         self.snapshots.get(id).cloned().ok_or_else(|| format!("snapshot {id} has no checkpoint"))
     }
 
-    /// What `ozone repair restore --om` does to a database.
+    /// Restores both members from a backup, with the changes that `ozone repair restore --om` makes to the database.
     pub fn restore(&mut self, backup: &Database) {
         self.last.index += SKIPPED_ENTRIES;
         let (At { term, index }, mut batch) = (self.last, Batch::default());

@@ -36,7 +36,7 @@ impl RpcTransport for Connection {
         request: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
-            // The oracle must learn of a write in the step that has applied it.
+            // The retry of a lost reply does not pause, because the oracle must learn of a write in the step that has applied it.
             let call = (self.client, id.call.cast_unsigned().into());
             if !self.cluster.lock().lost_replies.contains(&call) {
                 pause::point().await;
@@ -54,7 +54,8 @@ impl RpcTransport for Connection {
                     }
                     let mut reply = self.submit(id, step, request).await;
                     if let Some(step) = step {
-                        reply = self.cluster.look(|ns| reply.map(|it| job::announce(ns, step, it)));
+                        reply =
+                            self.cluster.with_ns(|ns| reply.map(|it| job::announce(ns, step, it)));
                     }
                     self.cluster.transit().await;
                     reply

@@ -14,11 +14,11 @@ use super::Cluster;
 pub struct Outages {
     /// Draws the latency of each message to and from the OM.
     pub latencies: Option<Rng>,
-    /// Requests wait until then.
+    /// Until this time, requests to the OM wait.
     pub om_down_until: Option<Instant>,
-    /// Reads fail until then.
+    /// Until this time, reads from the datanodes fail.
     pub datanodes_down_until: Option<Instant>,
-    /// Until then, only the reserve of the datanodes takes blocks.
+    /// Until this time, the datanodes accept only blocks that may use their reserved space.
     pub datanodes_full_until: Option<Instant>,
 }
 

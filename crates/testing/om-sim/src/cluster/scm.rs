@@ -74,8 +74,8 @@ impl Scm {
         self.commit(vec![call], now);
     }
 
-    /// Runs a round of block deletion, and returns the transactions that it let go. This SCM knows no container, so it
-    /// removes a transaction at the point where it would send it to datanodes.
+    /// Runs a round of block deletion, and returns the transactions that have left the queue.
+    /// This SCM knows no container, so it removes a transaction at the point where it would send it to datanodes.
     pub fn delete_blocks(&mut self, now: Millis) -> Vec<DeletedBlocksTransactionInfo> {
         let mut queued = self.queued(0);
         self.0.delete_blocks(now);
@@ -86,13 +86,14 @@ impl Scm {
     }
 
     pub fn queued(&self, start: i64) -> Vec<DeletedBlocksTransactionInfo> {
-        let queued =
-            self.0.ledger.deleted.after(start - 1).map(|it| DeletedBlocksTransactionInfo {
-                tx_id: Some(it.tx_id),
-                container_id: Some(it.container_id),
-                local_id: it.local_id.clone(),
+        let queued = self.0.ledger.deleted.after(start - 1).map(|transaction| {
+            DeletedBlocksTransactionInfo {
+                tx_id: Some(transaction.tx_id),
+                container_id: Some(transaction.container_id),
+                local_id: transaction.local_id.clone(),
                 ..Default::default()
-            });
+            }
+        });
         queued.collect()
     }
 

@@ -11,7 +11,7 @@ use super::guest::Request;
 use super::history::{Content, History, SECTOR};
 
 pub const DISKS_MAX: usize = 4;
-/// Longer than the requests of an interrupted command take, and than a server needs to notice a command.
+/// A wait that is longer than the requests of an interrupted command take, and than a server needs to notice a command.
 pub const SETTLE: Duration = Duration::from_secs(3);
 
 impl Run {
@@ -20,7 +20,7 @@ impl Run {
         self.rng.pick(&snapshots).cloned()
     }
 
-    /// The few names come back with other content.
+    /// Takes a snapshot. There are few names, so that a name is reused for other content.
     pub(super) async fn snapshot(&mut self) -> Result<()> {
         let snapshot = format!("s{}", self.rng.below(3));
         self.take_snapshot(snapshot).await
@@ -68,7 +68,7 @@ impl Run {
         self.add_subject(name, history).await
     }
 
-    /// Names come back too. A plain name then leads to the new disk, as it should.
+    /// Picks an unused disk name. Names are reused, so fenced guests with this plain name are dropped: it would rightly lead them to the new disk.
     pub(super) fn free_name(&mut self) -> String {
         let names = (0..=DISKS_MAX)
             .map(|it| format!("d{it}"))
@@ -78,7 +78,7 @@ impl Run {
         name
     }
 
-    /// It may be interrupted, and the guest writes meanwhile.
+    /// Flattens a clone. The first attempt may be interrupted, and the guest writes before the second.
     pub(super) async fn flatten(&mut self) -> Result<()> {
         let name = self.name();
         if self.disks.info(&name).await?.parent.is_none() {
@@ -92,12 +92,12 @@ impl Run {
         Ok(())
     }
 
-    /// Shuts the guest down as an operator should, or returns that the command needs to be forced.
+    /// Either shuts the guest down as an operator should and returns false, or leaves it running and returns true, so that the command must be forced.
     pub(super) async fn stop_or_force(&mut self) -> Result<bool> {
         if self.rng.below(2) == 0 {
             return Ok(true);
         }
-        // After a restart of its server, only a write identifies a guest without a token, such as that of an unmount.
+        // After a restart, a server recognizes a guest without a token only by a write, such as the one that an unmount makes.
         if self.subject().guest.token().is_none() {
             self.write().await?;
         }
@@ -112,7 +112,7 @@ impl Run {
         Ok(false)
     }
 
-    /// An interrupted rollback has happened as a whole, or not at all.
+    /// Rolls the disk back to a snapshot. An interrupted rollback must have happened completely or not at all.
     pub(super) async fn rollback(&mut self) -> Result<()> {
         let Some((snapshot, content)) = self.any_snapshot() else { return Ok(()) };
         let (name, force) = (self.name(), self.stop_or_force().await?);
@@ -136,7 +136,7 @@ impl Run {
         self.attach(false).await
     }
 
-    /// Returns the new number of sectors.
+    /// Enlarges the disk, and returns its new number of sectors.
     async fn add_sectors(&mut self) -> Result<usize> {
         let (sectors, mut options) = (self.subject().history.len() + 16, ResizeOptions::default());
         options.reconnect = true;
@@ -144,7 +144,7 @@ impl Run {
         Ok(sectors)
     }
 
-    /// No write follows, so the log keeps the old size.
+    /// Enlarges the disk without writing to it afterwards, so that its log keeps the old size.
     pub(super) async fn grow_unwritten(&mut self) -> Result<()> {
         let sectors = self.add_sectors().await?;
         sleep(SETTLE).await;
@@ -210,11 +210,11 @@ impl Run {
         let force = self.stop_or_force().await?;
         self.disks.delete(&name, force).await?;
         self.fenced.push(self.subjects.remove(0).guest);
-        // They would bring it back.
+        // The bucket's snapshots are deleted too, because restoring one would bring the disk back.
         self.delete_bucket_snapshots().await
     }
 
-    /// As `fsck` does.
+    /// Checks the disk as `fsck` does.
     pub(super) async fn check(&mut self) -> Result<()> {
         let problems = self.disks.check(&self.name()).await?;
         ensure!(problems.is_empty(), "{problems:?}");

@@ -17,7 +17,7 @@ fn header_of(name: &str) -> String {
     format!("{DIRECTORY}/{name}/{HEADER}")
 }
 
-/// A header's frame in version 1, which lacks the last field.
+/// Converts a header's frame to version 1, which lacks the last field, `home`.
 fn without_home(frame: &[u8], home: &str) -> Bytes {
     let body = &frame[12..frame.len() - home.len() - 2];
     let [length, crc] = [body.len() as u32, crc32fast::hash(body)].map(u32::to_be_bytes);
@@ -43,7 +43,8 @@ impl Run {
         self.put_key(to, new, self.get_key(from).await?).await
     }
 
-    /// Some copies get the header and the control key of data format 4. Returns false if the name has data with this id already.
+    /// Copies a disk's keys to the disk `name`. Some copies get the header and the control key of data format 4.
+    /// Returns false, and copies nothing, if `name` already has data with this disk's id.
     async fn copy_keys(&mut self, name: &str) -> Result<bool> {
         let header = header_of(&self.name());
         let properties = self.world.owner.key(VOLUME, BUCKET, &header, false).await?.metadata;
@@ -73,7 +74,7 @@ impl Run {
         Ok(true)
     }
 
-    /// The copy is a disk of its own, with the snapshots of the original, but without its clones.
+    /// Copies a disk. The copy must be a disk of its own, with the snapshots of the original, but without its clones.
     pub(super) async fn copy_disk(&mut self) -> Result<()> {
         if self.subjects.len() == DISKS_MAX {
             return Ok(());
@@ -98,7 +99,7 @@ impl Run {
         );
         let deleted = self.world.owner.delete_key(VOLUME, BUCKET, &header_of(&name), false).await;
         ensure!(deleted.is_err(), "the header of a copy is not protected");
-        // Its keys are not marked before it is attached.
+        // The copy's keys are not marked before it is attached, and a restore must bring it back even so.
         if self.rng.below(2) == 0 {
             self.snapshot_bucket().await?;
             self.delete_with_snapshots(&name, true).await?;

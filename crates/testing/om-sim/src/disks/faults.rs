@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep};
 use super::Run;
 use super::guest::{Ending, Failure, Request};
 
-/// What fenced guests write. It must never be read.
+/// The version that fenced guests write. No read may ever return it.
 const POISON: u32 = u32::MAX - 1;
 
 impl Run {
-    /// Also during a request, and during the recovery from the previous kill.
+    /// Kills the guest's server up to three times, also during a request and during the recovery from the previous kill.
     pub(super) async fn kill_server(&mut self) -> Result<()> {
         let (server, pauses) =
             (Arc::clone(&self.subject().guest.server), [30, 100, 300].map(|it| self.millis(it)));
@@ -96,7 +96,7 @@ impl Run {
         Ok(())
     }
 
-    /// The guest waits, also if its server is restarted meanwhile.
+    /// Takes the OM or the datanodes down. The guest must wait without an error, even if its server is restarted meanwhile.
     pub(super) async fn outage(&mut self) -> Result<()> {
         let end = Instant::now() + Duration::from_secs([2, 5, 20, 200][self.rng.below(4)]);
         match self.rng.below(2) {
@@ -113,7 +113,7 @@ impl Run {
         Ok(())
     }
 
-    /// The guest reads, trims and flushes its earlier writes without waiting for space. A later write waits.
+    /// Fills the datanodes. The guest must be able to read, trim and flush its earlier writes without waiting for space. Only a later write waits.
     pub(super) async fn fill_datanodes(&mut self) -> Result<()> {
         self.write().await?;
         let end = Instant::now() + Duration::from_secs(40);
@@ -134,7 +134,7 @@ impl Run {
         Ok(())
     }
 
-    /// Writes wait on a second connection. The guest closes that, repeats them in another order, and writes on.
+    /// Leaves writes pending on a second connection. The guest closes that connection, repeats the writes in another order, and continues to write.
     pub(super) async fn abandon_connection(&mut self) -> Result<()> {
         self.verify().await?;
         let mut second = self.subject().guest.connect().await?;
@@ -153,7 +153,7 @@ impl Run {
             let before = self.subject().history.clone();
             let is_flush = matches!(request, Request::Flush);
             self.request(request).await?;
-            // It does not cover the write that is yet to be repeated.
+            // This flush does not cover the write that is yet to be repeated.
             if is_flush {
                 self.subject().history = before;
             }

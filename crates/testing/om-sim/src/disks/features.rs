@@ -20,7 +20,7 @@ use crate::actions::request;
 use crate::step::{Action, Layout, Replication};
 use crate::world::{BUCKET, VOLUME};
 
-/// The first so many components of a path.
+/// Returns the first `depth` components of a path.
 fn above(path: &str, depth: usize) -> String {
     Vec::from_iter(path.split('/').take(depth)).join("/")
 }
@@ -45,7 +45,7 @@ impl Run {
             .await?)
     }
 
-    /// Full or nearly so. The OM rejects it if the usage has grown meanwhile.
+    /// Sets a bucket quota that is exhausted or nearly so. The OM rejects it if the usage has grown meanwhile.
     pub(super) async fn set_quota(&mut self) -> Result<()> {
         let more = Some(self.rng.below(4) as u64);
         let action = if self.rng.below(2) == 0 {
@@ -57,7 +57,7 @@ impl Run {
         Ok(())
     }
 
-    /// The same for the root, or for a directory of a disk.
+    /// Sets such a quota on the bucket's root directory, or on a directory of a disk.
     pub(super) async fn set_directory_quota(&mut self) -> Result<()> {
         if self.world.setup.layout != Layout::Fso {
             return Ok(());
@@ -83,7 +83,7 @@ impl Run {
         if let Some(path) = self.limited_directory.take()
             && let Err(error) = self.world.clear_directory_quota(&path).await
         {
-            // It may have been deleted with its disk.
+            // The directory may have been deleted with its disk.
             let status = error.downcast_ref().and_then(ClientError::status);
             ensure!(status == Some(Status::FileNotFound), error);
         }
@@ -113,7 +113,7 @@ impl Run {
         let (extraneous, owner) =
             ([Extraneous::Delete, Extraneous::Keep][self.rng.below(2)], &self.world.owner);
         let before = self.disks.list().await?;
-        // Rejected, or without effect.
+        // Restoring an existing disk's path must be rejected or have no effect.
         let _ = owner
             .restore_snapshot(
                 VOLUME,
@@ -129,18 +129,18 @@ impl Run {
         Ok(())
     }
 
-    /// A lifecycle rule without a prefix, a year later.
+    /// Applies a lifecycle rule without a prefix as if a year had passed, which must not harm any disk.
     pub(super) async fn expire(&mut self) -> Result<()> {
         self.set_property(s3_lifecycle::PROPERTY, r#"[{"id":"all","expires-after-days":1}]"#)
             .await?;
         let cluster = &self.world.cluster;
-        let bucket = cluster.look(lifecycle::buckets)?.pop().context("the rule is missing")?;
+        let bucket = cluster.with_ns(lifecycle::buckets)?.pop().context("the rule is missing")?;
         let rules = s3_lifecycle::Rules::read(&bucket.rules, s3_lifecycle::DAY)
             .ok()
             .context("the rule is invalid")?;
         let later = cluster.now() + 365 * 24 * 3_600_000;
         if let Some(deletes) =
-            cluster.look(|ns| lifecycle::page(ns, &bucket, &rules, later, None))?.deletes
+            cluster.with_ns(|ns| lifecycle::page(ns, &bucket, &rules, later, None))?.deletes
         {
             let entry = OmRequest {
                 delete_versions_request: Some(deletes.into()),
@@ -155,7 +155,7 @@ impl Run {
     async fn any_key(&mut self) -> Result<String> {
         let mut names = self.key_names().await?;
         names.retain(|name| !name.ends_with('/'));
-        // Their order must not depend on the random ids.
+        // The keys are sorted without their random ids, so that a seed always picks the same key.
         names.sort_by_key(|name| {
             Vec::from_iter(
                 name.split('/').filter(|it| !om_proto::disks::is_id(it)).map(str::to_owned),
@@ -164,7 +164,8 @@ impl Run {
         self.rng.pick(&names).cloned().context("the bucket is empty")
     }
 
-    /// As a recursive `chown` or `chmod` does. The guests here are superusers, so they would not notice a mode.
+    /// Tries to change owners and modes as a recursive `chown` or `chmod` does.
+    /// The OM's rejection is checked, because the guests are superusers and would not notice a mode.
     pub(super) async fn change_permission(&mut self) -> Result<()> {
         if self.world.setup.layout != Layout::Fso {
             return Ok(());
@@ -181,7 +182,7 @@ impl Run {
         Ok(())
     }
 
-    /// An ordinary client aims at a key or directory of a disk. Whatever the OM accepts must be harmless.
+    /// An ordinary client deletes, renames or overwrites a key or directory of a disk, or changes the versioning. Whatever the OM accepts must be harmless.
     pub(super) async fn mistake(&mut self) -> Result<()> {
         let key = &self.any_key().await?;
         let depth =
@@ -220,7 +221,8 @@ impl Run {
         if matches!(action, Convert(_)) { Ok(()) } else { done }
     }
 
-    /// A guest whose flushed write the restore has undone gets an error. The repair returns each disk to the backup.
+    /// Restores the OM from a backup. A guest whose flushed write the restore has undone must get an error.
+    /// The repair returns each disk to its state in the backup.
     pub(super) async fn restore_om(&mut self) -> Result<()> {
         self.clear_quota().await?;
         self.world.backups.borrow_mut().clear();

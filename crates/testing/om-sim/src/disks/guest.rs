@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::history::{Content, SECTOR, bytes_of, content_of};
 
 const SOCKET_BYTES: usize = 4 << 20;
-/// As QEMU's `reconnect-delay`.
+/// How long a guest tries to reconnect, like QEMU's `reconnect-delay`.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(400);
 const REPLY_ERROR: u32 = 1 << 31;
 const POLICY_ERROR: u32 = REPLY_ERROR + 2;
@@ -94,7 +94,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Dropping it closes the socket.
+/// A client's connection to an NBD server. Dropping it closes the socket.
 pub struct Connection {
     stream: DuplexStream,
     sectors: usize,
@@ -170,7 +170,7 @@ impl Connection {
     }
 }
 
-/// It reconnects for its next request, and repeats only a request that got no reply.
+/// An NBD client. It reconnects for its next request, and repeats only a request that got no reply.
 pub struct Guest {
     pub server: Arc<Server>,
     pub export: String,
@@ -220,7 +220,7 @@ impl Guest {
         Ok(content_of(&self.call(&Request::ReadAll).await?))
     }
 
-    /// Exits without waiting for the server.
+    /// Disconnects without waiting for the server.
     pub async fn stop(&mut self) {
         if let Some(mut connection) = self.connection.take() {
             // The server may have been restarted.

@@ -16,7 +16,7 @@ pub fn bytes_of(version: u32, sectors: Range<usize>) -> Vec<u8> {
     Vec::from_iter(sectors.map(|at| stamp(at).to_be_bytes().repeat(SECTOR / 8))).concat()
 }
 
-/// A sector that is torn or misplaced has a version that no write has.
+/// Returns the version of each sector in a disk's bytes. A torn or misplaced sector gets a version that no write has.
 pub fn content_of(disk: &[u8]) -> Content {
     let version = |(at, sector): (usize, &[u8])| {
         let version = sector.first_chunk().map_or(0, |it| u32::from_be_bytes(*it));
@@ -25,7 +25,7 @@ pub fn content_of(disk: &[u8]) -> Content {
     disk.chunks(SECTOR).enumerate().map(version).collect()
 }
 
-/// For each sector, its flushed version first and its latest one last.
+/// The versions that each sector may have: the flushed one first, and the latest one last.
 #[derive(Clone)]
 pub struct History(Vec<Vec<u32>>);
 
@@ -46,7 +46,7 @@ impl History {
         self.0.iter().map(|versions| versions[versions.len() - 1]).collect()
     }
 
-    /// A request may take effect once it is sent.
+    /// Records that a request has been sent, from which moment it may take effect.
     pub fn begin(&mut self, request: &Request) {
         let (sectors, version) = match request {
             Request::Write(sectors, version) => (sectors, *version),

@@ -12,7 +12,8 @@ use super::guest::Request;
 use crate::world::{BUCKET, VOLUME};
 
 impl Run {
-    /// The disk comes back whole, whatever names it has had, whatever its ancestors have freed, and after any interrupted restore.
+    /// Deletes a disk and restores it from a bucket snapshot.
+    /// It must come back complete, whatever names it has had, whatever its ancestors have freed, and after any interrupted restore.
     pub(super) async fn undelete(&mut self) -> Result<()> {
         let name = self.name();
         if !self.disks.info(&name).await?.clones.is_empty() {
@@ -60,7 +61,7 @@ impl Run {
         Ok(self.disks.delete(&name.parse()?, force).await?)
     }
 
-    /// The other disks overwrite what they may have shared, and drop what holds it.
+    /// Lets the other disks overwrite the data that they may have shared with the deleted one, and drop what else refers to those data.
     async fn free_shared_keys(&mut self, flattens: bool) -> Result<()> {
         for _ in 0..self.subjects.len() {
             self.subjects.rotate_left(1);
@@ -68,7 +69,7 @@ impl Run {
                 let write = Request::Write(0..self.subject().history.len(), self.number());
                 self.request(write).await?;
                 self.delete_snapshot().await?;
-                // Its server stores a checkpoint when it closes the disk.
+                // The guest stops, because its server stores a checkpoint when it closes the disk.
                 self.subject().guest.stop().await;
                 sleep(SETTLE).await;
             }
@@ -97,7 +98,7 @@ impl Run {
             let response = om.submit(Extended::PlanRestore(query.clone()).into_request()).await?;
             let plan = RestorePlan::from_response(&response).context("the plan is missing")?;
             ensure!(!plan.steps.is_empty(), "the plan omits the deleted disk");
-            // Two snapshots differ mostly in their last keys.
+            // Two snapshots differ mostly in their last keys, so half of the restores stop close to the end.
             let left_max = [3, plan.steps.len()][self.rng.below(2)];
             let left = if plan.has_more { 0 } else { 1 + self.rng.below(left_max) };
             let count = plan.steps.len().saturating_sub(left);

@@ -13,12 +13,12 @@ pub struct SeenFile {
     pub data: Result<Bytes, String>,
     /// The size in a listing.
     pub size: u64,
-    /// The size of its blocks with replicas and parity.
+    /// The size of the file's blocks with replicas and parity.
     pub stored_bytes: u64,
-    /// The same as if it were one block.
+    /// The size with replicas and parity, computed as if the file were a single block.
     pub replicated_size: u64,
     pub is_open: bool,
-    /// Whether its ACL lets the second user read it; `None` if that was not tried.
+    /// Whether the file's ACL lets the second user read it; `None` if that was not tried.
     pub is_shared: Option<bool>,
     /// Whether that user can read it in an FSO bucket, where modes may decide.
     pub is_readable: bool,
@@ -48,12 +48,12 @@ pub struct Seen {
     pub files: BTreeMap<String, SeenFile>,
     pub directories: BTreeSet<String>,
     pub attributes: BTreeMap<String, Attributes>,
-    /// Of directories.
+    /// The quotas of directories.
     pub quotas: BTreeMap<String, Quota>,
 }
 
 impl Tree {
-    /// The tree with what the next step is compared to.
+    /// Returns this tree with the observations in `seen`, to which the next step is compared.
     fn with_observations(&self, seen: &Seen) -> Self {
         let (files, directories) = (self.files.clone(), self.directories.clone());
         let mut tree =
@@ -69,7 +69,7 @@ impl Tree {
         tree
     }
 
-    /// Engines cache data by the id of a file, so another file may take that over only with the same bytes.
+    /// Checks that a file takes over the id of another only if it has the same bytes, because query engines cache data by that id.
     fn check_ids(&self, before: &Self) -> Result<(), Violation> {
         for (name, file) in &self.files {
             let id = file.observed.inode;
@@ -85,7 +85,7 @@ impl Tree {
 }
 
 impl Oracle {
-    /// Returns the file with the choices that the observation has decided.
+    /// Checks an observed file against the expected one. Returns the expected file, with the open choices decided by the observation.
     fn accept(
         &self,
         name: &str,
@@ -231,7 +231,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Takes over what a step of a restore has changed: a name may have become what it is in the snapshot.
+    /// Updates the expected bucket after a step of a restore, in which any covered name may have become what it is in the snapshot.
     fn follow_restore(&mut self, restore: &mut Restore, seen: &Seen) {
         let (wanted, path, deletes) = (&restore.wanted, &restore.path, &restore.deletes);
         let is_covered = |name: &str| is_within(name, path) || is_within(path, name);
@@ -242,7 +242,7 @@ impl Oracle {
                 wanted.files.get(&name),
                 seen.files.get(&name),
             );
-            // An equal file may have been given the snapshot's blocks.
+            // Even an equal file may have been given the snapshot's blocks, so no backup promises its old ones any more.
             for backup in &mut self.backups {
                 backup.promised.retain(|id| live.as_ref().is_none_or(|live| live.id != *id));
             }
@@ -257,7 +257,7 @@ impl Oracle {
             if old.is_some() == now.is_some() && (old.is_some() || *deletes) {
                 let restored = old.map(|old| File {
                     id: self.next_id(),
-                    // A deleted file comes back as itself.
+                    // In an FSO bucket, a deleted file comes back with its own lineage.
                     lineage: if self.has_directories && live.is_none() {
                         old.lineage
                     } else {
@@ -304,7 +304,7 @@ impl Oracle {
         for name in names.filter(|name| is_within(name, path)) {
             let (found, mut expected) =
                 (seen.attributes.get(name), wanted.attributes.get(name).cloned());
-            // A directory that holds the files of two times is judged by who can read those.
+            // A directory that may hold files from both before and after the snapshot is checked by who can read those files, not by its owner and mode.
             if let Some((found, expected)) = found.zip(expected.as_mut())
                 && narrows
                 && [&restore.before, wanted].iter().all(|it| it.directories.contains(name))
@@ -328,7 +328,7 @@ impl Oracle {
             Rule::RejectedCommandDeletesNothing,
             "the restore has removed {removed:?}, and failed: {error}"
         );
-        // A versioned bucket takes no name with NUL.
+        // A versioned bucket rejects names that contain NUL.
         let has_bad_name = self.bucket.versioning.is_some()
             && restore
                 .wanted

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Oracle, Rule, Tree, Violation, is_within, require};
 
-/// An entry of a report.
+/// An entry in the report of a snapshot diff.
 #[derive(Debug)]
 pub enum Difference {
     Create(String),
@@ -14,7 +14,7 @@ pub enum Difference {
 }
 
 impl Oracle {
-    /// Each entry needs its source, a free target and the target's directory.
+    /// Replays a report on `from`, and compares the result with `to`. Each entry needs an existing source, a free target, and the target's directory.
     pub fn compare_diff(
         &self,
         from: &Tree,

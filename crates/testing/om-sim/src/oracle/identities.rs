@@ -19,10 +19,10 @@ pub struct Identities {
     pub users: BTreeSet<Name>,
     /// By access key id.
     pub keys: BTreeMap<String, Key>,
-    /// Each with what identifies its secret.
+    /// The roles, each with the id of its secret.
     pub roles: BTreeMap<Name, Id>,
     pub deleted_roles: BTreeSet<Name>,
-    /// The short names of the users that a policy binds.
+    /// The short names of the users to whom a policy with a Deny applies.
     pub denied: BTreeSet<Name>,
 }
 
@@ -53,7 +53,7 @@ impl Identities {
             .collect()
     }
 
-    /// Policies stay for as long as the user has another name.
+    /// Removes a user with their keys. The policies stay as long as the user exists under another name.
     pub fn remove_user(&mut self, user: Name) {
         self.users.remove(user);
         self.keys.retain(|_, key| key.user != user);

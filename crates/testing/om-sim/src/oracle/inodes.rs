@@ -33,19 +33,19 @@ impl Oracle {
         streams.filter_map(|id| Some((id, self.streams[&id].lease?))).collect()
     }
 
-    /// The writer that the current task opens must not fail while its file exists, whatever is renamed.
+    /// Requires that the writer which the current task opens does not fail while its file exists, whatever is renamed.
     pub fn protect_writer(&mut self) {
         if !self.bucket.has_quota && !self.bucket.has_policy {
             self.protected_writers.insert(self.task);
         }
     }
 
-    /// The current task may make the writers of other tasks fail.
+    /// Lifts that requirement for the writers of other tasks, because the current task may make them fail.
     pub fn endanger_writers(&mut self) {
         self.protected_writers.retain(|task| *task == self.task);
     }
 
-    /// Judges the outcome of a call by the writer that `task` opened.
+    /// Checks the outcome of a call by the writer that `task` opened. An error is a violation if that writer is protected and its file is open.
     pub fn check_goes_on(
         &self,
         task: u64,
@@ -62,7 +62,7 @@ impl Oracle {
         }
     }
 
-    /// A client cannot send acknowledged bytes again, so a resumed writer must begin behind them.
+    /// Checks that a resumed writer begins after all acknowledged bytes, because a client cannot send those again.
     pub fn check_resumed(&self, stream: Id, length: usize) -> Result<(), Violation> {
         let synced = self
             .bucket
@@ -92,7 +92,7 @@ impl Oracle {
         })
     }
 
-    /// The result is another file to readers and backups, since the user has removed bytes.
+    /// Records a truncate. The result gets a new id, because to readers and backups it is another file once the user has removed bytes.
     pub fn truncate(&mut self, path: &str, length: usize) -> Result<(), Violation> {
         let mut file = File { id: self.next_id(), ..self.take_closed(path)? };
         require!(

@@ -1,4 +1,4 @@
-//! The quotas of directories. Usage may be above one, but does not grow there.
+//! The quotas of directories. The usage may be above a quota, but must not grow while it is.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,9 @@ pub struct Quota {
 /// What counts against the quota of a directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
-    /// The directory is one of them.
+    /// The number of files and directories, including the directory itself.
     pub names: u64,
-    /// With replicas and parity.
+    /// The size of the files, with replicas and parity.
     pub bytes: u64,
 }
 
@@ -30,7 +30,7 @@ impl Quota {
 }
 
 impl Tree {
-    /// As last observed.
+    /// Returns a directory's usage, as last observed.
     pub fn usage(&self, directory: &str) -> Usage {
         let files = self.files.iter().filter(|(name, _)| is_within(name, directory));
         let directories = self.directories.iter().filter(|name| is_within(name, directory));
@@ -40,7 +40,7 @@ impl Tree {
         }
     }
 
-    /// The streams whose files are below a space quota. A file that exists needs no further name.
+    /// Returns the streams whose files are in a directory with a space quota. Namespace quotas do not matter, since an existing file needs no further name.
     pub(super) fn limited_streams(&self) -> BTreeSet<Id> {
         let limited = self.quotas.iter().filter(|(_, (quota, _))| quota.bytes.is_some());
         let below = limited.flat_map(|(directory, _)| {
@@ -49,7 +49,7 @@ impl Tree {
         below.filter_map(|(_, file)| file.stream).collect()
     }
 
-    /// No step grows a directory beyond its quota. `before` has the present names, with the previous observations.
+    /// Checks that this step has grown no directory beyond its quota. `before` has the present names, with the previous observations.
     pub(super) fn check_growth(&self, before: &Self) -> Result<(), Violation> {
         for (directory, (quota, has)) in &self.quotas {
             let Some((_, had)) = before.quotas.values().find(|(old, _)| old == quota) else {
@@ -71,11 +71,11 @@ impl Tree {
         Ok(())
     }
 
-    /// A directory that has outlasted a restore has its quota or still none, and has not grown beyond it.
+    /// Checks that each directory which exists before and after a restore has kept its quota, or its lack of one, and has not grown beyond it.
     pub(super) fn check_quotas_kept(&self, before: &Self) -> Result<(), Violation> {
         let rule = Rule::RestoreKeepsDirectoryQuotas;
         for name in before.directories.intersection(&self.directories) {
-            let [found, kept] = [self, before].map(|it| it.quotas.get(name).map(|(it, _)| it));
+            let [found, kept] = [self, before].map(|tree| tree.quotas.get(name).map(|(it, _)| it));
             require!(found == kept, rule, "{name} has the quota {found:?}, not {kept:?}");
             let (had, has) = (before.usage(name), self.usage(name));
             require!(
@@ -89,7 +89,7 @@ impl Tree {
 }
 
 impl Oracle {
-    /// Whether a space quota has been above the file of a stream during the current task.
+    /// Whether the file of a stream has been in a directory with a space quota during the current task.
     pub fn may_exceed_quota(&self, stream: Id) -> bool {
         self.limited_calls.contains(&(self.task, stream))
     }

@@ -29,7 +29,7 @@ impl Tree {
 }
 
 impl Oracle {
-    /// The mode, owner or ACL of a path was set. Of all these, snapshots follow only those of the root.
+    /// Records that the mode, owner or ACL of a path was set. Only such a change of the bucket's root affects snapshots.
     pub fn change_permission(&mut self, path: &str) {
         self.bucket.live.may_publish(|name| is_within(name, path));
         if path.is_empty() {
@@ -37,7 +37,7 @@ impl Oracle {
         }
     }
 
-    /// Modes replace Ozone's ACLs, or the reverse. Those in existing snapshots have guarded nothing, and so must grant nothing.
+    /// Records that modes replace Ozone's ACLs, or the reverse. The modes in existing snapshots were never enforced, and so must grant nothing.
     pub fn enforce_modes(&mut self, enforces: bool) {
         if std::mem::replace(&mut self.bucket.enforces_modes, enforces) != enforces {
             self.bucket.live.may_publish(|_| true);
@@ -51,7 +51,7 @@ impl Oracle {
         self.bucket.snapshots.iter_mut().for_each(|(_, tree)| tree.may_publish(|_| true));
     }
 
-    /// A restore gives access to the names that it brings back, and at no time to another file.
+    /// Records that a restore may give access to the files that it brings back. At no time may it give access to another file.
     pub(super) fn follow_restored_access(&mut self, restore: &Restore) {
         self.bucket.live.may_publish(|name| {
             is_within(name, &restore.path) && restore.wanted.files.contains_key(name)

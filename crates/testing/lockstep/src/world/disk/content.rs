@@ -1,4 +1,4 @@
-//! What a power cut can take from the content of one file.
+//! Tracks the unsynced content of one file, which a power cut can lose.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,13 +15,13 @@ const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone)]
 struct DirtyPage {
-    /// What the device has. It is empty for zeros.
+    /// The content of the page on the device. An empty vector stands for zeros.
     stored: Vec<u8>,
-    /// A failed sync has marked it clean, so only another write gets it to the device.
+    /// Whether a failed sync has marked the page clean. Only another write then gets it to the device.
     is_dropped: bool,
 }
 
-/// How the device differs from the page cache.
+/// How a file's content on the device differs from that in the page cache.
 #[derive(Clone)]
 pub struct Unsynced {
     stored_length: u64,
@@ -33,7 +33,7 @@ impl Unsynced {
         Self { stored_length, pages: BTreeMap::new() }
     }
 
-    /// Call this before the pages change.
+    /// Saves what the device has of these pages. Call this before the pages change.
     pub fn save(&mut self, file: &File, pages: Range<u64>) {
         for number in pages {
             let page = self.pages.entry(number).or_insert_with(|| {
@@ -49,7 +49,7 @@ impl Unsynced {
         }
     }
 
-    /// Returns whether the device still differs.
+    /// Marks the dirty pages as written. Returns whether the device still differs, because of pages that a failed sync has dropped.
     pub fn sync(&mut self, length: Option<u64>) -> bool {
         self.stored_length = length.unwrap_or(self.stored_length);
         self.pages.retain(|_, page| page.is_dropped);
@@ -60,7 +60,7 @@ impl Unsynced {
         self.pages.values_mut().for_each(|page| page.is_dropped = true);
     }
 
-    /// Clean pages are read from the device again. Dirty ones stay in the cache.
+    /// Evicts pages from the cache: those that a failed sync has dropped revert to the device's content. Dirty pages stay in the cache.
     pub fn evict(&mut self, path: &Path, pages: &Range<u64>) -> io::Result<()> {
         let is_lost =
             |number: &u64, page: &mut DirtyPage| page.is_dropped && pages.contains(number);
@@ -73,7 +73,7 @@ impl Unsynced {
         Ok(())
     }
 
-    /// Keeps none of the changes, all, those before some sector, or any sectors.
+    /// Applies a power cut to the file. At random, it keeps none of the unsynced changes, all, those before some sector, or scattered sectors.
     pub fn cut_power(&self, file: &File, random: &mut Random) -> io::Result<()> {
         let cached_length = file.metadata()?.len();
         let first_dirty = self.pages.keys().next().map_or(cached_length, |page| page * PAGE_BYTES);

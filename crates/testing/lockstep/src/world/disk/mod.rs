@@ -59,14 +59,14 @@ pub struct Disk {
     pub minor: u32,
     pub capacity_bytes: u64,
     pub sync_latency: Nanos,
-    /// By `Access`.
+    /// The injected fault for each kind of [`Access`].
     pub faults: [Option<Fault>; 3],
-    /// Otherwise every change is durable at once, which saves the records.
+    /// Whether a power cut can lose changes. Without a cache, every change is durable at once, and no records are kept.
     pub has_cache: bool,
     root: PathBuf,
     preallocated: BTreeMap<Inode, Pages>,
     unsynced: BTreeMap<Inode, Unsynced>,
-    /// Oldest first, each with the directories whose sync commits it.
+    /// The unsynced changes of names, oldest first, each with the directories whose sync commits it.
     journal: Vec<([Inode; 2], Change)>,
 }
 
@@ -95,7 +95,7 @@ impl Disk {
         self.preallocated.get(&inode).map_or(0, Pages::bytes)
     }
 
-    /// Returns how many of the bytes there is free space for.
+    /// Saves what a write will replace, and returns how many of its bytes fit into the free space.
     pub fn prepare_write(
         &mut self,
         file: &File,
@@ -120,7 +120,7 @@ impl Disk {
         Ok(bytes.end - bytes.start)
     }
 
-    /// For a truncation, or a hole that is punched.
+    /// Saves what a truncation or a punched hole will discard, and releases the preallocated space in that range.
     pub fn prepare_discard(&mut self, file: &File, inode: Inode, bytes: Range<u64>) {
         self.save(file, inode, 0..0);
         for extent in kernel::extents(file, bytes.clone()) {
@@ -150,13 +150,13 @@ impl Disk {
         Removed::copy(path, metadata.clone(), self.unsynced.get(&metadata.ino()).cloned())
     }
 
-    /// A file has lost its last name.
+    /// Drops the records of a file that has lost its last name.
     pub fn forget(&mut self, inode: Inode) {
         self.preallocated.remove(&inode);
         self.unsynced.remove(&inode);
     }
 
-    /// A change that cannot be undone is `None`, and commits the journal.
+    /// Adds a change of names to the journal. `None` stands for a change that cannot be undone, and commits the whole journal.
     pub fn record(&mut self, directories: [Inode; 2], change: Option<Change>) {
         match change {
             Some(change) if self.has_cache => self.journal.push((directories, change)),
@@ -164,7 +164,7 @@ impl Disk {
         }
     }
 
-    /// Of a file or a directory.
+    /// Syncs a file's content, or the changes of a directory's names and all that precede them in the journal.
     pub fn sync(&mut self, inode: Inode, length: u64) {
         if self.unsynced.get_mut(&inode).is_some_and(|unsynced| !unsynced.sync(Some(length))) {
             self.unsynced.remove(&inode);
@@ -193,7 +193,7 @@ impl Disk {
         }
     }
 
-    /// No process may have a file of the disk open.
+    /// Loses a random part of the unsynced changes. No process may have a file of the disk open.
     pub fn cut_power(&mut self, random: &mut Random) -> io::Result<()> {
         let kept = if random.one_in(2) { 0 } else { random.below(self.journal.len() as u64 + 1) };
         for (_, change) in std::mem::take(&mut self.journal).drain(kept as usize..).rev() {
@@ -215,7 +215,7 @@ impl Disk {
         Ok(files)
     }
 
-    /// The pages that take no space yet, in ascending order.
+    /// Returns the pages of a range of bytes that are neither written nor preallocated, in ascending order.
     fn holes(&self, file: &File, inode: Inode, bytes: &Range<u64>) -> Pages {
         let mut holes = Pages::default();
         holes.insert(pages_of(bytes));

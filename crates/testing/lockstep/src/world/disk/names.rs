@@ -15,7 +15,7 @@ pub enum Change {
     Renamed { from: PathBuf, to: PathBuf, replaced: Option<Removed> },
 }
 
-/// A copy of what has lost its name.
+/// A copy of a removed file, link or directory, from which it can be restored.
 pub struct Removed {
     path: PathBuf,
     metadata: Metadata,
@@ -25,12 +25,12 @@ pub struct Removed {
 enum Content {
     Directory,
     Link(PathBuf),
-    /// Its extents by offset.
+    /// The file's extents with their offsets, and its unsynced changes.
     File(Vec<(u64, Vec<u8>)>, Option<Unsynced>),
 }
 
 impl Change {
-    /// Later changes must have been undone.
+    /// Undoes this change. All later changes must have been undone first.
     pub fn undo(self, random: &mut Random) -> io::Result<()> {
         match self {
             // A directory can still hold a Unix socket, whose creation is not recorded.

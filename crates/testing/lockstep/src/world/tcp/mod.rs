@@ -18,10 +18,10 @@ use super::clocks::{Nanos, SECOND};
 use super::random::{Digest, Random};
 use super::{Errno, MachineId};
 
-/// It is never used again.
+/// The id of a virtual socket. Ids are never reused.
 pub type SocketId = u64;
 
-/// Of each send buffer and each receive buffer.
+/// The size of each send buffer and each receive buffer.
 const BUFFER_BYTES: usize = 1 << 20;
 const EPHEMERAL_PORTS: Range<u16> = 32768..61000;
 const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
@@ -69,24 +69,24 @@ struct Socket {
     remote: Option<SocketAddrV4>,
     state: State,
     options: Options,
-    /// It is reported once.
+    /// The pending error, which is reported only once.
     error: Option<Errno>,
     unaccepted: VecDeque<SocketId>,
-    /// Each with the earliest time of its arrival.
+    /// The segments in the send buffer, each with the earliest time of its arrival.
     unsent: VecDeque<(Nanos, Vec<u8>)>,
     unsent_bytes: usize,
     unread: VecDeque<u8>,
     is_write_shut: bool,
     is_read_shut: bool,
-    /// The program has closed it, and the kernel still sends the rest.
+    /// Whether the program has closed the socket, while the kernel still sends the remaining bytes.
     is_orphan: bool,
     /// Since when, and how many times, a transmission has made no progress.
     stall: Option<(Nanos, u32)>,
-    /// It has more to send than the peer has free space for.
+    /// Whether the socket has more to send than the peer's receive buffer has free space for.
     awaits_window: bool,
     last_heard: Nanos,
     failed_probes: u64,
-    /// By `Timer`.
+    /// When each kind of [`Timer`] is due.
     timers: [Option<Nanos>; 2],
 }
 
@@ -95,9 +95,9 @@ pub struct Network {
     /// Sockets whose readiness may have changed.
     pub changed: Vec<SocketId>,
     pub addresses: BTreeMap<MachineId, Ipv4Addr>,
-    /// By sender and receiver. The others are healthy.
+    /// The links by sender and receiver. A missing link is healthy.
     pub links: BTreeMap<(MachineId, MachineId), Link>,
-    /// Of every byte that was sent.
+    /// A digest of every byte that was sent.
     pub digest: Digest,
     sockets: BTreeMap<SocketId, Box<Socket>>,
     bound: BTreeMap<(MachineId, u16, SocketId), Ipv4Addr>,
@@ -178,7 +178,7 @@ impl Network {
             .map(|((.., id), _)| *id)
     }
 
-    /// Sockets with `SO_REUSEADDR` share an address until one of them listens.
+    /// Whether a socket may use an address. Sockets with `SO_REUSEADDR` share an address until one of them listens.
     fn may_share(&self, id: SocketId, port: u16, ip: Ipv4Addr) -> bool {
         let socket = &self.sockets[&id];
         self.bound_to(socket.machine, port, ip).filter(|other| *other != id).all(|other| {
@@ -212,7 +212,7 @@ impl Network {
         Ok((accepted, self.socket(accepted).remote.unwrap_or(UNBOUND)))
     }
 
-    /// Returns what a non-blocking `connect` does, so `EISCONN` once the connection is established.
+    /// Starts or polls a connection. Returns the error of a non-blocking `connect`, which is `EISCONN` once the connection is established.
     pub fn connect(&mut self, id: SocketId, mut remote: SocketAddrV4) -> Errno {
         match self.socket(id).state {
             State::New => {}
@@ -322,7 +322,7 @@ impl Network {
         self.start_transmission(id);
     }
 
-    /// The machine forgets its connections, and sends no reset.
+    /// Drops all connections of a machine, without sending any reset.
     pub fn cut_power(&mut self, machine: MachineId) {
         let on_machine = self.sockets.iter().filter(|(_, socket)| socket.machine == machine);
         for id in on_machine.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -356,7 +356,7 @@ impl Network {
         self.sockets.get(&id).is_some_and(|socket| !socket.is_orphan)
     }
 
-    /// The events of epoll, which are also those of `poll`.
+    /// Returns a socket's epoll events, which have the same values as those of `poll`.
     pub fn readiness(&self, id: SocketId) -> i32 {
         let socket = &self.sockets[&id];
         let when = |holds: bool, events: i32| if holds { events } else { 0 };

@@ -13,19 +13,19 @@ const LOOPBACK_LATENCY: Nanos = 20 * MICROSECOND;
 const SYN_TIMEOUT: Nanos = SECOND;
 const DATA_TIMEOUT: Nanos = 200 * MILLISECOND;
 const TIMEOUT_MAX: Nanos = 120 * SECOND;
-/// What `tcp_syn_retries` and `tcp_retries2` amount to.
+/// The total timeouts that result from the defaults of `tcp_syn_retries` and `tcp_retries2`.
 const CONNECT_DURATION_MAX: Nanos = 127 * SECOND;
 const STALL_DURATION_MAX: Nanos = 924_600 * MILLISECOND;
-/// Three requests, a second apart.
+/// How long ARP takes to fail: three requests, a second apart.
 const ARP_DURATION_MAX: Nanos = 3 * SECOND;
-/// A slow link delivers in this many steps a second.
+/// How many transmissions a second a link's bandwidth is divided into.
 const TRANSMISSIONS_PER_SECOND: u64 = 50;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// As by a firewall or a distant router.
+    /// Packets are dropped without an error, as by a firewall or a distant router.
     Silent,
-    /// ARP fails too, as for a neighbor that is switched off.
+    /// Packets are dropped and ARP fails too, as for a neighbor that is switched off.
     Unreachable,
 }
 
@@ -33,11 +33,11 @@ pub enum Loss {
 #[derive(Clone, Copy)]
 pub struct Link {
     pub loss: Option<Loss>,
-    /// Of each transmission, with jitter. Bytes that are sent meanwhile go along.
+    /// The mean latency of each transmission. Bytes that are sent while it is pending travel with it.
     pub latency: Nanos,
-    /// What every byte takes in addition, so that round trips can be counted.
+    /// An additional fixed delay of every byte, with which a test can count round trips.
     pub delay: Nanos,
-    /// Of each connection.
+    /// The bandwidth of each connection.
     pub bytes_per_second: u64,
 }
 
@@ -62,9 +62,9 @@ pub(super) enum Timer {
 /// What becomes of a packet of a socket.
 struct Route {
     link: Link,
-    /// The machine at which it arrives.
+    /// The machine at which the packet arrives, or `None` if it is lost.
     receiver: Option<MachineId>,
-    /// The other end, if that machine has it.
+    /// The socket at the other end, if that machine still has it.
     peer: Option<SocketId>,
     /// Whether the response arrives too.
     is_answered: bool,
@@ -88,7 +88,8 @@ impl Network {
         }
     }
 
-    /// New data waits for a pending retransmission, which is why a connection stays silent after its link has healed.
+    /// Schedules a transmission unless one is pending.
+    /// New data waits for a pending retransmission, so a connection stays silent for a while after its link has healed.
     pub(super) fn start_transmission(&mut self, id: SocketId) {
         if self.socket(id).timers[Timer::Transmission as usize].is_none() {
             let link = self.route(id).link;
@@ -257,7 +258,7 @@ impl Network {
         }
     }
 
-    /// Returns the number of bytes that have arrived.
+    /// Moves bytes from a socket's send buffer to its peer, and returns their number.
     fn deliver(&mut self, id: SocketId, peer: SocketId, link: &Link, may_end: bool) -> usize {
         let room = link.bytes_per_transmission().min(BUFFER_BYTES - self.socket(peer).unread.len());
         let (mut delivered, now) = (0, self.now);
