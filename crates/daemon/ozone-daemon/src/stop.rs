@@ -27,9 +27,9 @@ pub fn has_begun() -> bool {
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
 pub struct Drain {
-    /// It accepts connections for so long, until the load balancer has removed it.
+    /// How long the gateway keeps accepting connections, so that the load balancer has time to remove it.
     pub delay: Duration,
-    /// Requests in progress then get so long. `None` leaves them the few seconds of any shutdown.
+    /// How long the requests in progress may take after that. `None` leaves them the few seconds of any shutdown.
     pub timeout: Option<Duration>,
 }
 

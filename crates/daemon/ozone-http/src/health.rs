@@ -34,10 +34,10 @@ pub struct Readiness {
     /// How long the daemon has not been ready, in seconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_seconds: Option<u64>,
-    /// Of a member of a Raft group: the last entry that it has applied.
+    /// For a member of a Raft group, the index of the last entry that it has applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
-    /// Of a member of a Raft group: how many members that has, with its listeners.
+    /// For a member of a Raft group, the number of members in the group, including listeners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_size: Option<usize>,
     /// Machine-readable states that may need an operator's attention.

@@ -109,7 +109,7 @@ pub struct Container {
     pub(crate) swept: AtomicBool,
     /// The container's packs may hold deleted blocks that no pending deletion accounts for.
     pub(crate) repack_due: AtomicBool,
-    /// Its packs have dead records that are worth a compaction only when space is short.
+    /// Whether the container's packs have dead records that are worth a compaction only when space is short.
     pub(crate) repack_deferred: AtomicBool,
     /// When its packs are compacted however few records are dead, in milliseconds since 1970; `u64::MAX` if none is.
     pub(crate) repack_deadline_ms: AtomicU64,

@@ -1,6 +1,6 @@
 //! The check at the start that SCM belongs to this Ozone Manager's cluster.
 //!
-//! It only makes a wrong address obvious. The data is protected by the check of each connection, whenever it is opened.
+//! This check only makes a wrong address obvious. The data is protected by the check of each connection, whenever one is opened.
 
 use anyhow::bail;
 use hdds_client::scm::ScmBlockClient;

@@ -109,7 +109,7 @@ impl Om {
         let mut settings = Settings::read(conf)?;
         let conf = &SecuritySettings::logged_in(conf, Daemon::OzoneManager, &settings.rpc.host)?;
         let version = initialize(conf, &settings, start).await?;
-        // Its default is in the `VERSION` file, which may be new.
+        // Read the archive's settings again: their default is in the `VERSION` file, which may just have been written.
         settings.archive = ArchiveSettings::read(
             conf,
             &settings.directory,

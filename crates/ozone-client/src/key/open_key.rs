@@ -74,7 +74,7 @@ pub(super) struct OpenKey {
     watch: Option<SyncWatch>,
     /// The number of blocks before an append, until an hsync may have committed more.
     blocks_before_append: Option<usize>,
-    /// It appends to a file whose small blocks the OM merges.
+    /// Whether the writer appends to a file whose small blocks the OM merges.
     is_merged: bool,
     /// Aborts the open key if the writer is dropped. It is removed when a commit is sent.
     abort: Option<Box<AbortOnDrop>>,
@@ -164,7 +164,7 @@ impl OpenKey {
             Box::pin(self.client.locate_inode(&self.args.volume_name, &self.args.bucket_name, id))
                 .await?
                 .path;
-        // It may have been renamed back meanwhile.
+        // An unchanged name is worth a retry too, since the file may have been renamed back meanwhile.
         if std::mem::replace(&mut self.args.key_name, name) == self.args.key_name && *attempts > 2 {
             Err(error)
         } else {

@@ -119,7 +119,7 @@ pub struct OmClient {
     s3: Option<Arc<S3Authentication>>,
     log_observer: Option<LogObserver>,
     pub(crate) disk_request: Option<DiskRequest>,
-    /// It is a gateway's own, and looks up buckets for the requests of its users.
+    /// Whether this is a gateway's own client, which looks up buckets for the requests of the gateway's users.
     pub(crate) looks_up_buckets: bool,
     origin: Option<CallOrigin>,
     job: Option<Arc<Job>>,

@@ -148,7 +148,7 @@ pub(crate) fn open(
         pending_bytes_max: settings.pending_bytes_max,
     };
     let group = Arc::new(Group::new(id, machine, directory, retry, mailbox, bounds));
-    // Its owner may ask for the members before the actor has run.
+    // Publish the state at once, since the group's owner may ask for the members before the actor has run.
     group.show(&core);
     if let Some(durable) = durable {
         group.show_applied(durable.index);

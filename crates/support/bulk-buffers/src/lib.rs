@@ -34,7 +34,7 @@ const SHARED_KEPT_BYTES_MAX: usize = 256 << 20;
 
 /// A stock that was not used for so long is emptied.
 const IDLE_INTERVAL: Duration = Duration::from_millis(300);
-/// Of a busy stock, what was not needed for so many of these intervals goes back to the system.
+/// A busy stock returns the buffers to the system that it has not needed for this many idle intervals.
 const INTERVALS_PER_TRIM: u32 = 8;
 
 /// A stock of buffers; clones share it.

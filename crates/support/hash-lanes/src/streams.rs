@@ -28,7 +28,7 @@ struct Stream<S> {
 
 pub(crate) struct Streams<S> {
     all: FxHashMap<Id, Stream<S>>,
-    /// Those with a backlog that no worker has, oldest first.
+    /// The streams that have a backlog and no worker, oldest first.
     ready: VecDeque<Id>,
     next_id: Id,
     lanes: usize,

@@ -93,7 +93,7 @@ pub struct Inodes {
 }
 
 impl Inodes {
-    /// Those that new data may take. One percent stays free, within bounds: closing a container, flushing a database and
+    /// The number of inodes that new data may take. One percent stays free, within bounds: closing a container, flushing a database and
     /// deleting blocks all create files.
     pub fn spare(&self) -> u64 {
         let kept = (self.total / 100).clamp(1_000, 100_000).min(self.total / 4);

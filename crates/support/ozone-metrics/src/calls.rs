@@ -60,7 +60,7 @@ impl CallTable {
         self.slot(kind).map_or(0, |slot| slot.nanos.get())
     }
 
-    /// Of them those that failed.
+    /// The number of failed calls of a type so far.
     pub fn failures(&self, kind: i32) -> u64 {
         self.slot(kind).map_or(0, |slot| slot.failed.get())
     }
@@ -92,7 +92,7 @@ pub struct CallGuard<'a> {
 }
 
 impl CallGuard<'_> {
-    /// It failed.
+    /// Counts the call as failed.
     pub fn fail(&self) {
         if let Some(slot) = self.table.slot(self.kind) {
             slot.failed.inc();

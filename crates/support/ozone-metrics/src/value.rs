@@ -98,12 +98,12 @@ impl Rate {
         self.record(nanos(time));
     }
 
-    /// How many by now.
+    /// The number of values so far.
     pub fn count(&self) -> u64 {
         self.count.load(Relaxed)
     }
 
-    /// Of all by now.
+    /// The sum of all values so far.
     pub fn sum(&self) -> u64 {
         self.sum.load(Relaxed)
     }

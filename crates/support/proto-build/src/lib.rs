@@ -17,9 +17,9 @@ pub use schemas::Schemas;
 /// Finds `proto/`, and makes Cargo run the build script again when it changes.
 ///
 /// # Errors
-/// It is not called from a build script.
+/// The caller is not a build script.
 pub fn proto_directory() -> Result<PathBuf, Box<dyn Error>> {
-    // Of the crate that is built, now: clones that share a target directory share this library.
+    // Read the manifest's directory at run time, since clones that share a target directory share this library.
     let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let is_in_layer = !manifest.join("../../proto").is_dir();
     let relative = if is_in_layer { "../../../proto" } else { "../../proto" };

@@ -57,7 +57,7 @@ pub struct Fetched {
 /// there already, which must be from the same source, are not sent again.
 ///
 /// # Errors
-/// It does not answer, does not lead, or the transfer broke; what arrived is kept.
+/// The source does not respond or does not lead, or the transfer broke. The files that have arrived are kept.
 pub async fn fetch(
     pages: &PageClient,
     source: &str,

@@ -43,7 +43,7 @@ pub trait Source: Send + Sync + 'static {
     /// acknowledged write. A member gets the rest from the log, and a new leader may need that member to become ready.
     ///
     /// # Errors
-    /// It does not; the message is for the client.
+    /// The member does not lead, or is not ready. The message is for the client.
     fn check_leader(&self, is_for_member: bool) -> Result<(), String>;
 
     /// A checkpoint with every acknowledged write. Blocks on the disk.

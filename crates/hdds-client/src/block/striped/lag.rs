@@ -19,9 +19,9 @@ const LAG_FACTOR: u32 = 4;
 /// The members of a group that were sent a command.
 #[derive(Clone, Copy)]
 pub(super) struct Members {
-    /// Those that have responded to all commands.
+    /// The number of members that have responded to all commands.
     pub done: usize,
-    /// The others.
+    /// The number of the other members.
     pub behind: usize,
 }
 

@@ -148,7 +148,7 @@ impl Core {
     pub fn recovery_response(&self, command: Option<&Command>, now: Millis) -> Response {
         let (mut state, now_ms) = (self.ledger.recovery(now), self.ledger.wall(now));
         if let Some(Command::Preview(expire)) = command {
-            // Its plan has reported any error.
+            // Any error was already reported when the command was planned.
             drop(expiry::expire(&mut state, *expire, now_ms));
         }
         let kept = Some(self.kept(&state, now));

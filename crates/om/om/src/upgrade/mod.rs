@@ -51,7 +51,7 @@ impl Upgrade {
     /// the installation must not leave a prepare marker or a layout version that contradicts it.
     ///
     /// # Errors
-    /// It cannot be read, or a file not be written.
+    /// Reading `store` or writing a file failed.
     pub fn before_install(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
         // The checkpoint may contain a finalization that this member has missed.
         if level_of(store)?.is_some_and(|row| row.is_decided() && !row.decision.is_held) {

@@ -119,7 +119,7 @@ impl Prepared {
     /// Cancels if another, newer `om.db` is not prepared.
     ///
     /// # Errors
-    /// It cannot be read, or the marker not be removed.
+    /// Reading `store` or removing the marker failed.
     pub fn cancel_unless_prepared(&self, store: &dyn Store) -> anyhow::Result<()> {
         let is_open = *self.state.read() == State::Open;
         if !is_open && place(store, tables::PREPARED_KEY)?.is_none() {
