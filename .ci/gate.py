@@ -1,4 +1,4 @@
-"""The gate: the steps that every change must pass. They and their seeds are the same for every commit."""
+"""The gate: the steps that every change must pass. The steps and their seeds are the same for every commit."""
 
 import shlex
 
@@ -17,7 +17,9 @@ def suite(name: str, *tests: str, cores: float = 1) -> Step:
 
 
 def promise(name: str, test: str, maintainers_check: str) -> Step:
-    """The maintainers keep a collection beside the clone, which has more archives and gets new formats first."""
+    """A step that checks compatibility with earlier releases.
+
+    It prefers the collection that the maintainers keep beside the clone, because that has more archives and gets new formats first."""
     return Step(name, f"[ ! -d ../shared/released ] || exec tools/checked ../shared/released/{maintainers_check}\n{pytest(test)}")
 
 
@@ -37,7 +39,7 @@ CHECKS = [
     Step(
         "shell",
         needs("command -v shellcheck", "shellcheck")
-        # SC1007 objects to `a= b=`.
+        # SC1007 is excluded because it objects to empty assignments such as `a= b=`.
         + "shellcheck --severity=warning --exclude=SC1007 $(git grep -InE '^#!.*[/ ](ba)?sh$' | sed -n 's/:1:.*//p')",
     ),
     Step("go", needs("command -v gofmt", "gofmt") + "gofmt -d $(git ls-files '*.go') | { ! grep ''; }"),

@@ -16,7 +16,7 @@ def git(*words: str) -> str:
 
 
 def changed_since(tree: str) -> list[str]:
-    """Without a known tree, the change is the work of the day before the newest commit."""
+    """The paths that differ between `tree` and HEAD. If `tree` is unknown, the base is the last commit that is a day older than HEAD."""
     if not tree or not git("cat-file", "-t", tree):
         yesterday = int(git("log", "-1", "--format=%ct")) - 24 * 3600
         tree = git("rev-list", "-1", f"--before={yesterday}", "HEAD")
@@ -45,12 +45,15 @@ class History:
         return self[step].tree == self.tree
 
     def plan(self, steps: Iterable[Step]) -> list[Step]:
-        """Failures come first, and then what covers a path that has changed since it passed. Within each group the oldest pass leads."""
+        """Orders the steps, and gives each a seed.
+
+        Failed steps come first, then the steps that cover a path that has changed since they passed. Within each group, the step whose last pass
+        is the oldest comes first."""
         changes = {tree: changed_since(tree) for tree in {"", *(entry.tree for entry in self.entries.values())}}
 
         def rank(step: Step) -> tuple[bool, bool, float, float]:
             covers_change = any(path.startswith(step.covers) for path in changes[self[step].tree])
-            # Neighbors that need equally many cores leave none idle.
+            # The last key puts steps that need equally many cores next to each other, so that they fill the machine together.
             return self[step].failed_seed is None, not covers_change, self[step].passed_at, step.cores
 
         return [replace(step, seed=self[step].failed_seed or random.randrange(1, 1 << 31)) for step in sorted(steps, key=rank)]

@@ -18,7 +18,7 @@ NAMESPACE = ("crates/om", "crates/ozone-client")
 HDFS = (*NAMESPACE, "crates/gateways/hdfs-gateway", "crates/hadoop/")
 S3 = ("crates/s3/", "crates/gateways/s3-gateway", *NAMESPACE)
 DISKS = ("crates/gateways/nbd", "crates/gateways/block-volume", "crates/ozone/src/disk")
-# What a test covers beside its folder and the harness, by the first prefix that matches its id.
+# The paths that a test covers in addition to its own folder and the harness. The first prefix that matches the test's id applies.
 COVERS = {
     ("s3/", "ceph/"): S3,
     ("hdfs", "engines/", "contract/", "faults/test_lease"): HDFS,
@@ -31,7 +31,7 @@ COVERS = {
     ("faults/test_erasure", "faults/test_full", "faults/test_frozen", "faults/test_lost", "faults/test_replicas"): BLOCK_LAYER,
     ("",): ("crates/", "proto/", "golden/"),
 }
-# These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
+# These tests run alone, because they judge latencies, use short-lived tokens, listen on fixed ports, or compile.
 NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "kubernetes/", "arm/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
 WITH_JAVA_DAEMONS = (
     "engines/",
@@ -43,7 +43,7 @@ WITH_JAVA_DAEMONS = (
     "faults/test_snapshots",
 )
 OPTIONS = {
-    # Its log shows each fault as it happens, also if the step passes or hangs.
+    # Without output capture, the log of the rehearsal shows each fault as it happens, even if the step passes or hangs.
     ("rehearsal/",): " -s",
     ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
 }
@@ -104,7 +104,7 @@ class Test:
 
     @property
     def step_name(self) -> str:
-        """A test with a cluster of its own is a step. The others of its file share their fixtures, and so a step."""
+        """A test that has its own cluster is a step by itself. The other tests of a file share their fixtures, so they form one step."""
         return self.id if [name for name in self.fixtures if name.endswith("clusters")] == ["clusters"] else self.id.partition("::")[0]
 
 

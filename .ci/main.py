@@ -18,7 +18,7 @@ from scheduler import UNAVAILABLE, Result, Step
 
 # The exit code of a long run in which nothing has failed, but steps are left (EX_TEMPFAIL).
 UNFINISHED = 75
-# With less, the suites' datanodes soon report that they are out of space.
+# With less free space, the datanodes of the suites soon report that they are out of space.
 FREE_GB_MIN = 15
 CORES = len(os.sched_getaffinity(0))
 

@@ -1,4 +1,4 @@
-"""The gate and the long run, with small shell commands for steps and in a repository of their own."""
+"""Tests the gate and the long run in a temporary repository, with small shell commands as steps."""
 
 import contextlib
 import shlex

@@ -7,7 +7,7 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-# A daemon that catches the panic.
+# This script imitates a daemon that violates an invariant and catches the panic, so that it still exits with 0.
 VIOLATE = '[ "$OZONIDE_CHECK_INVARIANTS" != 1 ] || echo lost a block >>"$OZONIDE_VIOLATIONS_FILE"'
 
 

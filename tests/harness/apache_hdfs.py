@@ -142,7 +142,7 @@ class Hdfs(Cluster):
 
 
 class HdfsWithStandby(Hdfs):
-    """Also has a standby NameNode and three JournalNodes. The standby follows each edit, so that it could take over at once."""
+    """Adds a standby NameNode and three JournalNodes. The standby follows each edit, so that it could take over at once."""
 
     JOURNALS = ("journal1", "journal2", "journal3")
 
@@ -158,7 +158,7 @@ class HdfsWithStandby(Hdfs):
             "dfs.namenode.http-address.bench.first": web,
             "dfs.namenode.http-address.bench.second": next(addresses),
             "dfs.namenode.shared.edits.dir": f"qjournal://{';'.join(journals.values())}/bench",
-            # By default it would catch up only every two minutes, mostly outside of the measured jobs.
+            # By default the standby would catch up only every two minutes, so most of its work would fall outside the measured jobs.
             "dfs.ha.tail-edits.in-progress": "true",
             "dfs.ha.tail-edits.period": "1s",
         }

@@ -9,7 +9,7 @@ from tests.harness.machines import Machines
 
 PAGE = "recover/archive.md"
 KEYS_FILE = "ozonide.om.archive.keys.file"
-# The archive may lack writes that were acknowledged within so many seconds of the loss of all OMs.
+# The archive may lack the writes that were acknowledged within this many seconds before the loss of all OMs.
 LOSS_SECONDS = 2
 
 

@@ -11,7 +11,7 @@ class Bridge:
 
     def __init__(self, names):
         tag = os.getpid() % 10000
-        # Of 198.18.0.0/15, which is kept free for tests.
+        # The subnet is part of 198.18.0.0/15, which is reserved for tests.
         third = next(number % 250 for number in range(os.getpid(), os.getpid() + 250) if self.reserve(number % 250))
         self.bridge = f"ozt{tag}"
         self.gateway = f"198.18.{third}.1"
@@ -19,7 +19,7 @@ class Bridge:
         self.addresses = {name: f"198.18.{third}.{10 + i}" for i, name in enumerate(names)}
 
     def reserve(self, subnet):
-        """False if another run on this machine has the subnet."""
+        """Reserves a subnet for this run. Returns False if another run on this machine has reserved it."""
         self.reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
             self.reservation.bind(f"\0ozonide-bridge/{subnet}")
@@ -46,7 +46,7 @@ class Bridge:
         return ["nsenter", f"--net=/run/netns/{self.spaces[name]}"]
 
     def cut(self, name):
-        """From everybody."""
+        """Disconnects a daemon from all other daemons and from the clients."""
         run("ip", "link", "set", self.outer(name), "down")
 
     def join(self, name):

@@ -16,7 +16,7 @@ from tests.lockstep.network import VirtualNetwork
 
 
 class RealClocks:
-    """The machines share this one's network, and a preloaded library moves their time."""
+    """Clocks in real time. The machines share the network of the host, and a preloaded library moves their time of day."""
 
     def __init__(self, clusters: Clusters, machines: Collection[str]) -> None:
         if os.geteuid():
@@ -38,24 +38,24 @@ class RealClocks:
         return ["unshare", "--mount", *uptime, "sh", "-c", script, str(self.root / f"{machine}.boot"), *self.clock.launcher(machine)]
 
     def entered(self, _machine: str) -> contextlib.AbstractContextManager[None]:
-        """The test shares a private loopback interface with the machine."""
+        """Enters private namespaces, in which the test and the machine share a loopback interface."""
         return hosts.private_namespaces(self.root)
 
     def jump(self, machine: str, seconds: float) -> None:
-        """The time of day is off by this much from now on."""
+        """Makes the machine's time of day wrong by `seconds` from now on. This replaces any earlier offset."""
         self.clock.jump(machine, seconds)
 
     def add_uptime(self, machine: str, seconds: int) -> None:
-        """Its daemons must be down."""
+        """Adds to the machine's uptime. Stop its daemons first, because a process gets its uptime when it starts."""
         self.extra_uptime[machine] += seconds
 
     def reboot(self, machine: str) -> None:
-        """Its daemons must be down."""
+        """Gives the machine a new boot id. Stop its daemons first, as a real reboot would."""
         (self.root / f"{machine}.boot").write_text(f"{uuid.uuid4()}\n")
 
 
 class VirtualClocks:
-    """The same in virtual time, where each machine has an address. The rest of the test runs on one more, whose clock is right."""
+    """Clocks in virtual time, where each machine has its own address. The test runs on a further machine, whose clock is right."""
 
     def __init__(self, clusters: Clusters, machines: Collection[str]) -> None:
         self.names = {machine: f"m-{machine}" for machine in machines}

@@ -15,7 +15,7 @@ FINDINGS_SHOWN_MAX = 5
 
 
 class Clusters(contextlib.ExitStack):
-    """On exit it kills the daemons, and only then releases what was entered: mounts, namespaces, a KDC."""
+    """Owns the clusters of a test. On exit it kills the daemons before it releases what they use: mounts, namespaces, a KDC."""
 
     def __init__(self, options: Options) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class Clusters(contextlib.ExitStack):
         self._clusters: list[Cluster] = []
 
     def directory(self, name: str) -> pathlib.Path:
-        """A new directory below `root`. Each further cluster needs one."""
+        """Creates a directory below `root`. Every cluster of a test except the first needs its own."""
         (self.root / name).mkdir()
         return self.root / name
 
@@ -81,7 +81,9 @@ def _fsck_problems(cluster: Cluster, patience: float) -> list[str]:
 
 
 def fsck_problem(cluster: Cluster, options: list[str], patience: float) -> str | None:
-    """Under-replicated and unreferenced blocks are no problem: their repair or deletion may be in flight."""
+    """Returns what fsck finds wrong, if anything.
+
+    Under-replicated and unreferenced blocks do not count, because their repair or deletion may still be in flight."""
     end = time.monotonic() + patience
     while True:
         try:
@@ -96,7 +98,7 @@ def fsck_problem(cluster: Cluster, options: list[str], patience: float) -> str |
             problem = f"fsck reports {report['status']}: {json.dumps(findings, indent=2)}"
             if is_final:
                 return problem
-        # After a restart, there may be no leader yet, or SCM may be in safe mode.
+        # fsck is retried, because after a restart there may be no leader yet, or SCM may be in safe mode.
         if time.monotonic() > end:
             return problem
         time.sleep(1)

@@ -20,7 +20,7 @@ from tests.lockstep.control import is_virtual
 from tests.lockstep.disk import Disk
 
 DISK_BYTES = 16 << 30
-# Something else may look at a file system just when it should go.
+# Unmounting is retried for this long, because another process may briefly keep the file system busy.
 UNMOUNT_SECONDS_MAX = 30
 # The ioctl that stops an ext4 file system, and its flag to write neither data nor journal first (`fs/ext4/ext4.h`).
 EXT4_IOC_SHUTDOWN = 0x8004587D
@@ -37,25 +37,28 @@ def sync(path: pathlib.Path) -> None:
 
 
 def stop_threads(pid: int) -> None:
-    """A SIGSTOP for the process goes to one thread. While that waits for the disk, the others would go on."""
+    """Sends SIGSTOP to every thread of a process.
+
+    A SIGSTOP for the whole process goes to one thread. While that thread waits for the disk, the others would keep running."""
     with contextlib.suppress(FileNotFoundError):
         for thread in os.listdir(f"/proc/{pid}/task"):
             ctypes.CDLL(None).tgkill(pid, int(thread), signal.SIGSTOP)
 
 
 class Disks:
-    """A file system in a file for each daemon, so that it can be full, frozen, broken or without power alone."""
+    """Gives each daemon a file system in an image file, so that one disk alone can fill up, freeze, fail or lose power."""
 
     def __init__(self, root, names, size_bytes):
         self.root, self.namespace = root, contextlib.ExitStack()
-        # Sparse: an image takes the space that is used.
+        # The images are sparse, so each takes only the space that is used.
         self.size_bytes = size_bytes
         self.images = {name: root / "disks" / f"{name}.img" for name in names}
         self.points = {name: root / "data" / name for name in names}
         self.ballast = {name: self.points[name] / "ballast" for name in names}
 
     def create(self):
-        # Any program that creates a mount namespace would copy the mounts, and keep a file system shut down after its power cut.
+        # The mounts are private. Otherwise any program that creates a mount namespace would copy them, and its copy would keep a file system shut
+        # down after a power cut.
         self.namespace.enter_context(hosts.private_mounts(self.root))
         for name, image in self.images.items():
             image.parent.mkdir(exist_ok=True)
@@ -84,7 +87,7 @@ class Disks:
                     if leave_bytes:
                         return
                 except OSError:
-                    # The daemon, or the file system itself, took some meanwhile.
+                    # The daemon or the file system itself has taken some space since it was measured.
                     step //= 2
 
     def empty(self, name):
@@ -93,7 +96,7 @@ class Disks:
 
     @contextlib.contextmanager
     def frozen(self, name: str) -> Iterator[None]:
-        """Writes and syncs hang meanwhile."""
+        """Makes writes and syncs hang until the context ends."""
         assert self.points[name].is_mount(), f"{self.points[name]} is not a file system of this test"
         try:
             run("fsfreeze", "--freeze", self.points[name])
@@ -102,8 +105,8 @@ class Disks:
             run("fsfreeze", "--unfreeze", self.points[name], check=False)
 
     def cut_power(self, names: list[str], processes: list[subprocess.Popen]) -> None:
-        """The processes end, and the file systems lose what was not synced. They are mounted again when this returns."""
-        # Stopped first, so that no daemon sees its disk fail and reacts.
+        """Kills the processes, and makes the file systems lose what was not synced. The file systems are mounted again on return."""
+        # The processes are stopped first, so that no daemon sees its disk fail and reacts.
         for process in processes:
             stop_threads(process.pid)
         try:
@@ -119,7 +122,7 @@ class Disks:
             self.mount(name)
 
     def fail(self, name: str) -> None:
-        """Reads, writes and syncs return EIO."""
+        """Shuts the file system down, so that reads, writes and syncs return EIO."""
         assert self.points[name].is_mount(), f"{self.points[name]} is not a file system of this test"
         descriptor = os.open(self.points[name], os.O_RDONLY)
         try:

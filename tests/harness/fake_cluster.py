@@ -5,7 +5,7 @@ import json
 from tests.harness.cluster import Cluster
 from tests.harness.clusters import Clusters
 
-# `PROGRAM --config DIRECTORY admin fsck ...` prints the first of the reports, and keeps only the last one for further calls.
+# Each call of `PROGRAM --config DIRECTORY admin fsck ...` prints and removes the first report. The last report stays for all further calls.
 PROGRAM = """#!/bin/sh
 [ "$1" = --config ] || exec sleep 600
 head -n 1 "$2/reports" && sed -i '1{$!d}' "$2/reports"

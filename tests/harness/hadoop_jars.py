@@ -15,7 +15,7 @@ CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".ca
 
 
 def class_path(pom: pathlib.Path = CLIENT_POM, profile: str = "") -> str | None:
-    """The jars, resolved once; nothing if they cannot be had."""
+    """The class path of a POM, which Maven resolves once. Returns None if the jars cannot be downloaded."""
     CACHE.mkdir(parents=True, exist_ok=True)
     known = CACHE / f"{profile or 'classpath'}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
     for wait in (5, 10, 0):

@@ -37,7 +37,7 @@ def run(client: Client, properties: Mapping[str, object], classes: str = ".*", *
     results: dict[str, Result] = {}
     for case in (case for path in reports.glob("TEST-*.xml") for case in ElementTree.parse(path).iter("testcase")):
         name = f"{case.get('classname', '').split('$')[-1]}.{case.get('name')}"
-        # PathHandle runs each test twice under one name.
+        # The PathHandle contract runs each test twice under one name.
         while name in results:
             name += " (again)"
         results[name] = _result(case)
@@ -51,7 +51,7 @@ def summary(results: Mapping[str, Result]) -> str:
 
 
 def check(results: Mapping[str, Result], tests_min: int, may_fail: Collection[str] = ()) -> str:
-    """Returns the summary."""
+    """Asserts that at least `tests_min` tests ran, and that only those in `may_fail` failed. Returns the summary."""
     failures = [f"{test}: {result.trace}" for test, result in sorted(results.items()) if result.outcome == "fail" and test not in may_fail]
     assert not failures, "\n".join([summary(results), *failures])
     assert len(results) >= tests_min, summary(results)
@@ -59,6 +59,6 @@ def check(results: Mapping[str, Result], tests_min: int, may_fail: Collection[st
 
 
 def check_class(client: Client, source: pathlib.Path, properties: Mapping[str, object], **options: Any) -> str:
-    """Compiles a class, all of whose tests must run without a failure. Returns the summary."""
+    """Compiles a class and runs its tests, none of which may fail. Returns the summary."""
     client.compile(source)
     return check(run(client, properties, source.stem, **options), source.read_text().count("@Test"))

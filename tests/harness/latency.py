@@ -1,4 +1,4 @@
-"""The delays that docs/operate/failures.md promises, and a measure of those that the machine adds."""
+"""The delays that docs/operate/failures.md promises, and a measure of the delays that a busy test machine adds."""
 
 import bisect
 import os
@@ -16,7 +16,7 @@ FAILOVER_SECONDS = 3
 JAVA_PAUSE_SECONDS = 7.5
 # Seconds after the end of an outage in which requests may still wait.
 RECOVERY_SECONDS = 16
-# What a request may take without any fault, on a machine that runs the whole cluster.
+# A request may take this long without any fault, because one machine runs the whole cluster.
 SERVICE_SECONDS = 1
 SERVICE_BYTES_PER_SECOND = 4 << 20
 
@@ -29,13 +29,13 @@ class Starvation(threading.Thread):
     """Measures how long this machine keeps a process waiting for a CPU and for a sync. In virtual time it never does."""
 
     INTERVAL_SECONDS = 0.1
-    # A request needs several daemons, one after the other.
+    # The measured delay is multiplied, because a request passes through several daemons and each of them may be kept waiting.
     FACTOR = 3
 
     def __init__(self, directory: pathlib.Path) -> None:
         super().__init__(daemon=True)
         self.file = (directory / "starvation").open("wb", buffering=0)
-        # Times of `time.monotonic`, each with the total delay until then.
+        # Each sample is a time of `time.monotonic` and the total delay until then.
         self.samples = [(time.monotonic(), 0.0)]
         self.stopped = threading.Event()
         self.start()
@@ -49,7 +49,7 @@ class Starvation(threading.Thread):
                 self.samples.append((now, total + max(0, now - then - self.INTERVAL_SECONDS)))
 
     def discount(self, began: float, ended: float) -> float:
-        """The seconds of a request that the machine may have caused."""
+        """The part of a request's duration, in seconds, that the load on this machine may have caused."""
         first = max(bisect.bisect(self.samples, (began,)) - 1, 0)
         last = min(bisect.bisect(self.samples, (ended,)), len(self.samples) - 1)
         return self.FACTOR * (self.samples[last][1] - self.samples[first][1])

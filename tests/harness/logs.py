@@ -9,9 +9,9 @@ import pathlib
 import re
 from collections.abc import Iterable, Iterator
 
-# log4j writes neither this fraction of a second nor a time zone.
+# This matches no line of a Java daemon, because log4j writes neither microseconds nor a time zone.
 TEXT_ERROR = re.compile(r"\d{4}-\d\d-\d\dT[\d:]+\.\d{6}Z ERROR (.*)")
-# Ids, addresses, indexes and sizes, in which equal errors differ.
+# This matches ids, addresses, indexes and sizes, which differ between occurrences of the same error.
 VARIABLE = re.compile(r"\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{32}\b|\d+")
 GROUPS_SHOWN_MAX = 20
 
@@ -35,14 +35,14 @@ def _error(line: str) -> str | None:
     try:
         fields = json.loads(line)
     except ValueError:
-        # A crash has cut it short.
+        # A crash has truncated the line.
         return line
     del fields["timestamp"], fields["level"]
     return " ".join([f"{fields.pop('target', '')}:", fields.pop("message", ""), *(f"{key}={value}" for key, value in fields.items())])
 
 
 def defects(root: pathlib.Path) -> list[str]:
-    """What no fault excuses: panics, and members of a Raft group that hold different rows."""
+    """The log lines that no injected fault excuses: panics, and reports that members of a Raft group hold different rows."""
     found = []
     for daemon, lines in _logs(root):
         for number, line in enumerate(lines):

@@ -26,6 +26,6 @@ def commands(page: str, heading: str, block: int = 0) -> list[list[str]]:
 
 
 def java_client_settings() -> dict[str, str]:
-    """The settings with which Java clients leave a silent machine soon."""
+    """The settings that the manual recommends so that Java clients soon stop waiting for a silent machine."""
     advice = (DOCS / "operate/failures.md").read_text().split("**Java clients wait")[1].split("\n\n")[0]
     return dict(re.findall(r"`([\w.]+)=(\w+)`", advice))

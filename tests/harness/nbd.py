@@ -83,13 +83,13 @@ class Served:
         return self.disk("attach", path, *options).strip()
 
     def io(self, path: str, *commands: str, server: str = "nbd1") -> None:
-        """Each write is flushed."""
+        """Runs commands of `qemu-io` on a block volume. `qemu-io` flushes each write."""
         require_programs("qemu-io")
         mode = ["-r"] if all(command.startswith("read") for command in commands) else []
         run("qemu-io", *mode, "-f", "raw", self.uri(path, server), *(f"--cmd={command}" for command in commands))
 
     def qemu_options(self, export: str, server: str = "nbd1", host: str = HOST) -> str:
-        """Those of the manual."""
+        """The QEMU options that the manual recommends, with this server's address and the export filled in."""
         (options,) = re.findall(r"(?m)^nbd=(\S+)$", MANUAL.read_text())
         return options.replace("127.0.0.1", host).replace("10809", str(self.ports[server])).replace("$export", export)
 
@@ -155,7 +155,7 @@ class Qemu:
 
 
 class Client:
-    """One request at a time, with simple replies."""
+    """An NBD client that sends one request at a time and negotiates only simple replies."""
 
     def __init__(self, port: int, host: str = HOST, seconds: float = COMMAND_SECONDS_MAX) -> None:
         self.socket = socket.create_connection((host, port), timeout=seconds)
@@ -171,7 +171,7 @@ class Client:
         return data
 
     def option(self, code: int, data: bytes = b"") -> tuple[int, bytes]:
-        """The type and the data of its last reply."""
+        """Sends an option of the handshake, and returns the type and the data of the last reply to it."""
         self.socket.sendall(b"IHAVEOPT" + struct.pack(">II", code, len(data)) + data)
         while True:
             _, _, kind, length = struct.unpack(">QIII", self.receive(20))
@@ -180,7 +180,7 @@ class Client:
                 return kind, body
 
     def start_tls(self, certificates: pathlib.Path) -> None:
-        """`certificates` is a client's directory of `nbd_certificates`."""
+        """Switches the connection to TLS. `certificates` is a directory that `nbd_certificates` has made for a client."""
         assert self.option(5)[0] == ACK, "the server has rejected TLS"
         context = ssl.create_default_context(cafile=certificates / "ca-cert.pem")
         context.load_cert_chain(certificates / "client-cert.pem", certificates / "client-key.pem")
@@ -199,7 +199,7 @@ class Client:
         return error
 
     def request(self, command: int, offset: int = 0, length: int = 0, data: bytes = b"", flags: int = 0) -> tuple[int, bytes]:
-        """The error, and the data of a read."""
+        """Sends a request, and returns its error number and, for a successful read, the data."""
         self.send(command, offset, length, data, flags)
         error = self.reply()
         return error, self.receive(length) if command == READ and not error else b""
@@ -208,7 +208,7 @@ class Client:
         return self.request(WRITE, offset, len(data), data, flags)[0]
 
     def disconnect(self) -> None:
-        """Without waiting for the replies first."""
+        """Disconnects without first waiting for outstanding replies."""
         self.send(DISCONNECT)
         self.socket.shutdown(socket.SHUT_WR)
         self.input.read()

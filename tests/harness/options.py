@@ -17,5 +17,5 @@ class Options:
     seed: int = 1
     settings: dict[str, str] = dataclasses.field(default_factory=dict)
     on_hosts: bool = False
-    # Whether the test is marked `virtual`, also if it runs in real time.
+    # Whether the daemons keep their default timers. They do in a test that is marked `virtual`, even if it runs in real time.
     default_timers: bool = False

@@ -9,7 +9,7 @@ from tests.harness.cluster import START_SECONDS_MAX, Cluster, Separate
 from tests.harness.ports import HOST, free_ports, listens
 
 VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
-# What serves hdfs://: `ozone hdfs`, or the OMs and datanodes.
+# hdfs:// is served either by `ozone hdfs` (standalone) or by the OMs and datanodes (embedded).
 LAYOUTS = ["standalone", "embedded"]
 HSYNC: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}
 
@@ -24,7 +24,9 @@ def start_gateway(cluster: Cluster, name: str, settings: Mapping[str, object] | 
 
 
 class Ozonide(Separate):
-    """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen. If `embedded`, the leading OM replaces the first."""
+    """`gateways` names the gateways to start: `hdfs`, which listens on `address`, and `httpfs`, which listens on `web`.
+
+    If `embedded` is set, no `hdfs` gateway starts, and `address` is the NameNode port of the OM leader."""
 
     def __init__(
         self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str], oms: int = 1, embedded: bool = False

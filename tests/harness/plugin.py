@@ -22,7 +22,7 @@ from tests.harness.prerequisites import REPOSITORY, TARGET, UNAVAILABLE, Unavail
 from tests.lockstep.control import is_virtual
 
 TESTS = REPOSITORY / "tests"
-# The path of a Unix socket below a work directory has at most 107 bytes.
+# Names are kept short, because the path of a Unix socket below a work directory may have at most 107 bytes.
 DIRECTORY_NAME_LENGTH_MAX = 24
 OUTCOMES = pytest.StashKey["Outcomes"]()
 
@@ -81,7 +81,7 @@ def pytest_report_header(config: pytest.Config) -> str:
 
 
 class Termination:
-    """SIGTERM interrupts the run as Ctrl-C does. The daemons have sessions of their own, so only the fixtures stop them."""
+    """Makes SIGTERM interrupt the run as Ctrl-C does. The daemons have sessions of their own, so only the fixtures can stop them."""
 
     def __init__(self) -> None:
         self.workers: list[int] = []
@@ -116,7 +116,9 @@ class WorkDirectory:
 
 
 class Outcomes:
-    """Runs beside the tests. It turns `Unavailable` into a skip and a violated invariant into a failure, and keeps the evidence."""
+    """A plugin in the process that runs the tests.
+
+    It turns `Unavailable` into a skip and a violated invariant into a failure, and keeps the work directories of failed tests."""
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
@@ -143,7 +145,7 @@ class Outcomes:
         if report.failed:
             kept = [f"kept {directory.path}" for directory in self.directories]
             report.sections.append(("to reproduce", "\n".join([f"--seed {self.config.option.seed}", *kept])))
-        # In virtual time, the pytest outside decides what is kept.
+        # In virtual time, the outer pytest that started this one decides which directories are kept.
         if call.when == "teardown" and not is_virtual():
             self.remove_unused_directories(report)
         return report
@@ -164,7 +166,7 @@ class Outcomes:
 
 
 class Summary:
-    """Runs where the reports arrive. It prints the notes of the tests, and does not let a skip count as a pass."""
+    """A plugin in the process that receives the reports. It prints the notes of the tests, and does not let a skip count as a pass."""
 
     def __init__(self) -> None:
         self.has_skipped = False
@@ -189,7 +191,7 @@ class Summary:
 
 
 def own_clusters(request: pytest.FixtureRequest) -> Iterator[Clusters]:
-    """Owns clusters. After passed tests it checks that all daemons are alive, runs fsck, stops them, and searches their logs."""
+    """Yields a `Clusters`. If the tests pass, it checks that all daemons are alive, runs fsck, stops the daemons and searches their logs."""
     given, ozone = request.config.option, request.getfixturevalue("ozone")
     if given.java:
         clients.require_java()

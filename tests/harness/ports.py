@@ -6,13 +6,15 @@ import random
 import socket
 
 HOST = "127.0.0.1"
-# Keeps other suites and `ozone local run` off the ports that were returned last, whose daemons may not listen yet. An abstract
-# socket name belongs to the network namespace, as a port does, and ends with its process.
+# These sockets keep other suites and `ozone local run` off the ports that were returned last, whose daemons may not listen yet. An abstract socket
+# name suits this, because it belongs to the network namespace, as a port does, and ends with its process.
 RESERVATIONS: collections.deque[socket.socket] = collections.deque(maxlen=500)
 
 
 def free_ports(count: int) -> int:
-    """Consecutive ports below the range that systems give to outgoing connections, so that a restart finds them free again."""
+    """Returns the first of `count` consecutive free ports.
+
+    They lie below the range that systems give to outgoing connections, so that a restarted daemon finds them free again."""
     while True:
         first = random.randrange(20000, 32000 - count)
         names = [socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(count)]

@@ -22,7 +22,7 @@ class Clock:
             self.jump(name, 0)
 
     def try_out(self):
-        """Whether a process follows."""
+        """Raises an error unless a process with the preloaded library sees the shifted time."""
         name = next(iter(self.files))
         self.jump(name, 1_000_000)
         told = run(*self.launcher(name), sys.executable, "-c", "import time; print(time.time())").stdout
@@ -34,6 +34,6 @@ class Clock:
         return ["env", f"LD_PRELOAD={self.library}", f"CLOCK_OFFSET_FILE={self.files[name]}"]
 
     def jump(self, name, seconds):
-        """The time of day is off by this much from now on."""
+        """Makes the daemon's time of day wrong by `seconds` from now on. This replaces any earlier offset."""
         with self.files[name].open("r+b" if self.files[name].exists() else "wb") as file:
             file.write(int(seconds * 1e9).to_bytes(8, "little", signed=True))

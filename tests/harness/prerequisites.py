@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
-# Builds and downloads.
+# The directory for builds and downloads.
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()
 # The exit code of a run that skipped a test, and in which none failed (EX_UNAVAILABLE).
 UNAVAILABLE = 69
@@ -36,9 +36,9 @@ def _install(name: str, *command: str | pathlib.Path, cwd: str | None = None) ->
 
 
 def install_program(name: str, conda_package: str | None = None) -> str:
-    """The path of a program. Unless it is installed, it comes from conda-forge, or else from the Debian package of its name.
+    """The path of a program. If the program is missing, it is taken from `conda_package` or, without one, from the Debian package of its name.
 
-    The package is only unpacked, so that no service is started.
+    A Debian package is only unpacked, so that no service is started.
     """
     home = TARGET / "programs" / name
     path = f"{os.environ['PATH']}:{home}/bin:{home}/usr/bin"

@@ -11,7 +11,7 @@ STOP_SECONDS_MAX = 90
 
 
 def end_on_sigterm() -> None:
-    """SIGTERM ends a benchmark as an exception does, so that its `finally` blocks stop the daemons, which have sessions of their own."""
+    """Makes SIGTERM raise an exception in a benchmark, so that its `finally` blocks stop the daemons, which have sessions of their own."""
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
 
 

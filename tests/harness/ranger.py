@@ -67,7 +67,7 @@ TAG_DEFINITION = {
 
 
 def item(who: str, accesses: str = "all", **more: object) -> Json:
-    """`who` has names with spaces between them: a user, `@group` or `%role`."""
+    """A policy item that names `accesses` for `who`, which is a space-separated list of `user`, `@group` and `%role`."""
     names = who.split()
     return {
         "users": [name for name in names if name[0] not in "@%"],
@@ -79,7 +79,7 @@ def item(who: str, accesses: str = "all", **more: object) -> Json:
 
 
 def resources(path: str) -> Json:
-    """`VOLUME[/BUCKET[/KEY]]`, or `#TAG`."""
+    """The resources of a policy for `path`, which is `VOLUME[/BUCKET[/KEY]]` or `#TAG`."""
     named = {"tag": path[1:]} if path.startswith("#") else dict(zip(LEVELS, path.split("/", 2), strict=False))
     return {level: {"values": [value]} for level, value in named.items()}
 
@@ -98,7 +98,7 @@ def policies_document(policies: Iterable[Json], tag_policies: Iterable[Json] | N
 
 
 def roles_document(members: Mapping[str, str]) -> Json:
-    """The members of each role, as for `item`."""
+    """The document that lists the roles. `members` gives the members of each role in the notation of `item`."""
     lists = {name: item(who) for name, who in members.items()}
     roles = [{"name": name} | {kind: [{"name": it} for it in of[kind]] for kind in ("users", "groups", "roles")} for name, of in lists.items()]
     return {"serviceName": SERVICE, "rangerRoles": roles}
@@ -182,16 +182,16 @@ class RangerAdmin(http.server.ThreadingHTTPServer):
         self.fault: str | None = None
         # The document that the plugin's user may not download.
         self.rejected: str | None = None
-        # The address that may download nothing.
+        # The address of a client whose downloads are all rejected.
         self.rejected_client: str | None = None
-        # By the part of the path that names them.
+        # The version and the body of each document, by the part of the URL path that names it.
         self.documents: dict[str, tuple[int, bytes]] = {}
         self.requests: list[tuple[str, str | None]] = []
         self.audit: dict[str, Json] = {}
         self.stopping = threading.Event()
 
     def server_bind(self) -> None:
-        """Without the lookup of its own name."""
+        """Binds as `HTTPServer` does, but skips the DNS lookup of the server's own name."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.socket.bind(self.server_address)
         self.server_address = self.socket.getsockname()

@@ -9,14 +9,14 @@ from tests.harness import sigv4
 from tests.harness.operated import seconds_of
 
 MB = 1 << 20
-# As the AWS CLI does.
+# This is the part size of the AWS CLI.
 PART_BYTES = 8 * MB
-# It outlasts the gateway's cache of buckets.
+# The pause outlasts the gateway's cache of buckets, so each round begins without a cached bucket.
 PAUSE_SECONDS = 2
 
 
 class S3User:
-    """Creates the bucket. Bodies are not signed, so that the client's own time does not count."""
+    """A user with a newly created bucket. Bodies are not signed, so that the client's hashing does not count in the measurements."""
 
     def __init__(self, address: str, access_key: str, secret: str, bucket: str = "bucket") -> None:
         self.address, self.credentials, self.bucket = address, (access_key, secret), bucket
@@ -40,7 +40,9 @@ class S3User:
         self.send("POST", f"{path}?uploadId={upload}", f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode())
 
     def latencies(self, rounds: int) -> dict[str, list[float]]:
-        """In seconds and sorted, by kind of request. Each round follows a pause. Two more come first, which open connections and containers."""
+        """The sorted latencies in seconds of each kind of request.
+
+        Each round follows a pause. Two extra rounds come first and are not counted, because they open connections and containers."""
         upload, medium = self.begin_upload("/parts"), bytes(100_000)
         requests: dict[str, Callable[[], object]] = {
             "PUT of 4 KB": lambda: self.send("PUT", "/small", bytes(4000)),
@@ -60,7 +62,7 @@ class S3User:
         return {name: sorted(found[2:]) for name, found in seconds.items()}
 
     def rates(self, data: bytes, rounds: int) -> dict[str, list[float]]:
-        """Of one stream, in MiB/s and sorted. One more round comes first."""
+        """The sorted throughputs of one stream in MiB/s, for each kind of request. An extra first round warms up and is not counted."""
 
         def get(path: str) -> None:
             assert self.send("GET", path) == data, f"{path} has wrong bytes"

@@ -16,9 +16,9 @@ AES = {"dfs.encrypt.data.transfer.cipher.suites": "AES/CTR/NoPadding"}
 
 
 def create_realm(root: pathlib.Path, users: list[str]) -> kerberos.Realm:
-    """It has the principals of the daemons, of `users`, and of the administrator `admin`."""
+    """Creates a realm with the principals of the daemons, of `users`, and of the administrator `admin`."""
     realm = kerberos.Realm(root, [*SERVICES, "nn", "httpfs"], ["admin", *users])
-    # Java asks for a ticket under the name of the address.
+    # Java asks for a ticket for the host name that the address resolves to, so that name needs a principal too.
     web = f"HTTP/{socket.getnameinfo((HOST, 0), 0)[0]}@{realm.name}"
     realm.administer(f"addprinc -randkey {web}", f"ktadd -norandkey -k {realm.keytab('httpfs')} {web}")
     return realm

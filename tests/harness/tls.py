@@ -54,7 +54,9 @@ def openssl(*words: object) -> None:
 
 
 def nbd_certificates(root: pathlib.Path, issuer: str, name: str, kind: str) -> pathlib.Path:
-    """A directory as QEMU and libnbd expect it, with a certificate for `name`. It trusts the authority `ca`."""
+    """Creates a directory as QEMU and libnbd expect it, with a certificate that `issuer` has signed for `name`.
+
+    The directory always trusts the authority `ca`, whatever the issuer is."""
     new_key = ("-newkey", "rsa:2048", "-nodes", "-days", 2)
     if not (root / f"{issuer}.pem").exists():
         usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")

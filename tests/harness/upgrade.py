@@ -24,10 +24,10 @@ from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Wo
 
 PAGE = "operate/upgrade.md"
 GATEWAYS = ("gw1", "gw2")
-# Rounds that every client completes between two restarts.
+# Every client must complete this many rounds between two restarts.
 ROUNDS = 5
 UNFINALIZED = "WARNING: 1 problem\n\nWARNING Ozone Manager: the upgrade is not finalized"
-# Two comparisons of digests.
+# This is long enough for the members of a Raft group to compare their digests twice.
 DIGEST_SECONDS = 5
 SMALL_BLOCK_BYTES = 64 << 10
 
@@ -51,14 +51,14 @@ def finalization_status(old: pathlib.Path, new: pathlib.Path) -> str:
     def level(program: pathlib.Path) -> int:
         if printed := re.search(r"Feature level (\d+)", run(program, "version").stdout):
             return int(printed[1])
-        # Of the releases that do not print it, the one with the archive has level 5, and the others at most 3.
+        # Among the releases that do not print their level, the one with the archive has level 5, and the others have at most 3.
         return 5 if re.search(r"(?m)^ +archive\b", run(program, "admin", "--help").stdout) else 3
 
     return "FINALIZATION_REQUIRED" if level(new) > level(old) else "ALREADY_FINALIZED"
 
 
 class Upgrade(Machines):
-    """The operator's commands are those of the new release throughout."""
+    """A cluster that is upgraded from the release `old`. The operator's commands always run the new release."""
 
     def __init__(self, options: Options, old: pathlib.Path, datanodes: int = 3, settings: dict[str, object] | None = None) -> None:
         options = dataclasses.replace(options, ha=True)
@@ -71,7 +71,7 @@ class Upgrade(Machines):
         self.workers: list[Worker] = []
         self.step = "before the upgrade"
         self.is_finalized = False
-        # Unmet requirements that do not keep the run from going on.
+        # The requirements that were not met. They fail the test only at its end, so that the run can continue.
         self.findings: list[str] = []
 
     def program(self, name: str) -> pathlib.Path:
@@ -115,7 +115,7 @@ class Upgrade(Machines):
             self.step, began = f"{phase} of {name}", time.monotonic()
             with self.balancer.drained(name) if name in GATEWAYS else contextlib.nullcontext():
                 self.down(name)
-                # Clients must be served without it, not just wait for its return.
+                # Clients must make progress while the daemon is down, not just wait for its return.
                 self.await_progress()
                 self.programs[name] = program
                 self.up(name)
@@ -168,7 +168,7 @@ class Upgrade(Machines):
 
     @contextlib.contextmanager
     def under_load(self) -> Iterator[None]:
-        """Runs the clients. At its end it fails if a request has failed or a step has left a finding."""
+        """Runs the clients while the context lasts. At the end it fails if a request has failed or a step has left a finding."""
         java = JavaClient(self) if self.options.java else None
         try:
             made: dict[str, Client] = {

@@ -1,4 +1,6 @@
-"""Commands to the library (`control.rs`). Processes need none: `subprocess`, SIGKILL, SIGTERM, SIGSTOP and SIGCONT work as ever."""
+"""Commands to the lockstep library (`control.rs`).
+
+No command is needed to control processes: `subprocess`, SIGKILL, SIGTERM, SIGSTOP and SIGCONT work as usual."""
 
 import collections
 import ctypes
@@ -12,7 +14,7 @@ _LIBC = ctypes.CDLL(None)
 
 
 class Progress(NamedTuple):
-    """It is equal in two runs of one seed."""
+    """How far a run has come. Two runs of one seed have equal values at the same point, so a difference shows nondeterminism."""
 
     seconds: float
     switches: int
@@ -54,6 +56,7 @@ def wakeups(pid: int) -> collections.Counter[str]:
 def stop_at(pid: int, event: Literal["send", "sync", "output"], count: int = 1, text: str = "", timeout: float = 60) -> bool:
     """Waits until a process is about to send or sync for the `count`th time, or has printed `text`, and stops it there as SIGSTOP does.
 
-    The caller then injects a fault, and kills the process or sends SIGCONT. Returns False if it ends or the time is over first, and in real time.
+    The caller then injects a fault, and kills the process or sends SIGCONT. Returns False if the process ends or the timeout expires first. In
+    real time it always returns False.
     """
     return is_virtual() and command("stop-at", pid, event, text, count, nanoseconds(timeout)) == "true"

@@ -12,12 +12,12 @@ SYNC_SECONDS = 0.001
 
 
 def adopt(point: pathlib.Path, size_bytes: int) -> None:
-    """Gives a mounted tmpfs a virtual size. It keeps everything at once, so it cannot lose power."""
+    """Gives a mounted tmpfs a virtual size. Every write to it is durable at once, so it cannot simulate a power cut."""
     command("disk", point, "add", size_bytes, "false")
 
 
 class Disk:
-    """A file system whose size, speed and faults are virtual. Only what is written takes memory. A fault also hits the test itself."""
+    """A file system whose size, speed and faults are virtual. Only written data take memory. Faults also affect the test's own calls."""
 
     def __init__(self, point: pathlib.Path, size_bytes: int) -> None:
         self.point, self.ballast = point, point / "ballast"
@@ -39,7 +39,7 @@ class Disk:
                     os.posix_fallocate(file.fileno(), self.ballast.stat().st_size, excess)
                     return
                 except OSError as error:
-                    # A daemon may have taken some meanwhile.
+                    # A daemon may have taken some space since it was measured.
                     if error.errno != errno.ENOSPC:
                         raise
 
@@ -48,15 +48,15 @@ class Disk:
         self.sync()
 
     def slow(self, sync_seconds: float) -> None:
-        """Each sync takes between a half and one and a half of this."""
+        """Makes each sync take between 0.5 and 1.5 times `sync_seconds`."""
         self._command("sync-latency", nanoseconds(sync_seconds))
 
     def freeze(self, reads_too: bool = False) -> None:
-        """Calls hang until `heal`."""
+        """Makes writes and syncs, and optionally reads, hang until `heal`."""
         self._command("faults", "hang" if reads_too else 0, "hang", "hang")
 
     def fail(self, reads: int = 0, writes: int = 0, syncs: int = 0) -> None:
-        """Calls return these error numbers until `heal`. What a failed sync was to store is missing after the next power cut."""
+        """Makes calls return these error numbers until `heal`. The data of a failed sync are missing after the next power cut."""
         self._command("faults", reads, writes, syncs)
 
     def heal(self) -> None:
@@ -64,7 +64,7 @@ class Disk:
         self.slow(SYNC_SECONDS)
 
     def sync(self) -> None:
-        """Makes everything durable, such as what the test has written. Nothing is written back unasked."""
+        """Makes everything durable, such as what the test has written. A virtual disk never writes data back without a sync."""
         self._command("sync")
 
     def cut_power(self) -> None:

@@ -20,9 +20,9 @@ from tests.harness.prerequisites import REPOSITORY, TARGET, Unavailable, require
 # These paths exist only inside a run, which keeps everything in memory.
 HOME = pathlib.Path("/var/tmp")
 WORK = HOME / "work"
-# What the caller of `run` has shared, by its name.
+# This directory holds the files and directories that the caller of `run` has shared, each under its name.
 SHARED = HOME / "shared"
-# The shared directory that has the input of a test, and takes its verdict and its logs.
+# The shared directory that holds the input of a test, and receives its verdict and its logs.
 RESULTS = SHARED / "results"
 # The exit code of a run in which the library has failed.
 LIBRARY_FAILED = 70
@@ -51,7 +51,7 @@ PRELOAD = {
 
 @functools.cache
 def library() -> pathlib.Path:
-    """Builds it, in a directory of its own so that it never waits for another build."""
+    """Builds the lockstep library and returns its path. The build has its own directory, so that it never waits for another build."""
     kernel = tuple(int(part) for part in platform.release().replace("-", ".").split(".")[:2])
     if platform.machine() != "x86_64" or kernel < (5, 11):
         raise Unavailable("virtual time needs Linux 5.11 or later on x86-64")
@@ -67,7 +67,7 @@ def library() -> pathlib.Path:
 
 @contextlib.contextmanager
 def _least_used_core() -> Iterator[int]:
-    """Passing the turn to another core takes several times as long."""
+    """Claims a core for the whole run, because a switch between threads takes several times as long if they are on different cores."""
     cores = sorted(os.sched_getaffinity(0))
     with socket.socket(socket.AF_UNIX) as claim:
         for number in range(1000):
@@ -86,9 +86,9 @@ def run(
     timeout: float | None = None,
     is_virtual: bool = True,
 ) -> int:
-    """Returns the command's exit code, and appends what it prints to `output`. No process survives it. `timeout` is in real seconds.
+    """Runs a command, appends what it prints to `output`, and returns its exit code. No process survives the run.
 
-    Each file or directory of `shared` appears below `SHARED`, so that its real path does not influence the run.
+    `timeout` is in real seconds. Each file or directory of `shared` appears below `SHARED`, so that its real path does not influence the run.
     """
     with contextlib.ExitStack() as stack:
         staging = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lockstep-")))

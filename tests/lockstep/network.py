@@ -16,9 +16,9 @@ BYTES_PER_SECOND = 10**9
 
 
 class VirtualNetwork(hosts.Network):
-    """Names, interfaces and UDP are the kernel's. The faults of links concern only TCP, and add up."""
+    """The kernel still provides host names, interfaces and UDP, so the faults of links affect only TCP. Several faults can apply at once."""
 
-    # The kernel would derive an IPv6 address from a random MAC address.
+    # IPv6 is disabled, because the kernel would derive an address from a random MAC address, which differs between runs.
     SETUP = "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6 || true; mount --make-private /dev/shm; mount -t tmpfs none /dev/shm"
 
     def __init__(self, directory: pathlib.Path, domain: str) -> None:
@@ -49,20 +49,22 @@ class VirtualNetwork(hosts.Network):
         self._update_links()
 
     def set_cut(self, sender: str, receiver: str, cut: bool) -> None:
-        """Drops the packets of one direction. Bytes in the other still arrive until their first retransmission, so a response is lost."""
+        """Drops the packets from `sender` to `receiver`.
+
+        Bytes in the other direction still arrive until their first retransmission, so a request can arrive while its response is lost."""
         (self._cuts.add if cut else self._cuts.discard)((sender, receiver))
         self._update_links()
 
     def set_speed(self, name: str, latency_seconds: float = LATENCY_SECONDS, bytes_per_second: int = BYTES_PER_SECOND) -> None:
-        """Of each connection from and to a machine, in each direction."""
+        """Sets the latency and the bandwidth of each connection from and to a machine, in each direction."""
         for other in self._holders:
             self._speeds |= dict.fromkeys([(name, other), (other, name)], (latency_seconds, bytes_per_second))
         self._update_links()
 
     def set_round_trip(self, seconds: float, jitter: float = 0) -> None:
-        """Adds this to the round trip between all machines but the clients', also those that are added later.
+        """Adds `seconds` to the round trip between any two machines, including those that are added later. The clients' machine is exempt.
 
-        Each transmission deviates from its half by up to the fraction `jitter`, which is at most 0.5.
+        The added delay of each transmission deviates from half of `seconds` by up to the fraction `jitter`, which is at most 0.5.
         """
         self._round_trip, self._varying_share = seconds, 2 * jitter
         self._update_links()
@@ -80,7 +82,7 @@ class VirtualNetwork(hosts.Network):
                 command("link", ids[sender], ids[receiver], "speed", nanoseconds(latency + one_way * self._varying_share), rate)
 
     def set_cores(self, name: str, count: int) -> None:
-        """What programs see from their next start on. The default is 2."""
+        """Sets the number of cores that the machine's programs see from their next start on. The default is 2."""
         command("machine", self._id(name), "cores", count)
 
     def shift_clock(self, name: str, seconds: float) -> None:
@@ -91,15 +93,15 @@ class VirtualNetwork(hosts.Network):
         command("machine", self._id(name), "shift-clocks", 0, 0, nanoseconds(seconds))
 
     def pause(self, name: str) -> None:
-        """Stops all processes of a machine, which goes silent."""
+        """Stops all processes of a machine, and drops its packets."""
         self._paused_since[name] = time.monotonic()
         self._signal(name, signal.SIGSTOP)
         self._update_links()
 
     def resume(self, name: str, was_suspended: bool = True) -> float:
-        """After a suspension, only the monotonic clock lacks the time. After the pause of a VM, all clocks do.
+        """Resumes a paused machine, and returns by how many seconds its time of day has fallen behind.
 
-        Returns by how many seconds the time of day has fallen behind.
+        After a suspension, only the monotonic clock has missed the pause. After the pause of a VM, all clocks have missed it.
         """
         missed = time.monotonic() - self._paused_since.pop(name)
         behind = 0 if was_suspended else missed
@@ -109,9 +111,9 @@ class VirtualNetwork(hosts.Network):
         return behind
 
     def cut_power(self, names: Iterable[str], disks: Iterable[Disk] = ()) -> None:
-        """Kills the processes of the machines at one moment, and without a reset of their connections. `set_connected` switches one on.
+        """Kills the processes of the machines at one moment, without resetting their connections. `set_connected` switches a machine on again.
 
-        Each then has a new boot id and an empty /dev/shm. The caller still waits for the processes that it has started.
+        Each machine then has a new boot id and an empty /dev/shm. The caller must still wait for the processes that it has started.
         """
         names = list(names)
         for name in names:

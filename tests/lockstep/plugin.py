@@ -15,7 +15,7 @@ from tests.harness.prerequisites import TARGET, UNAVAILABLE, virtual_environment
 from tests.lockstep import control, launch, work
 from tests.lockstep.launch import RESULTS
 
-# The files of the directory that both share.
+# The files in the directory that the two pytest processes share.
 OPTIONS, REPORTS, OUTPUT = "options.pickle", "reports.jsonl", "output.txt"
 
 
@@ -57,9 +57,9 @@ class Outside:
         return True
 
     def run(self, item: pytest.Item, directory: pathlib.Path, reports: list[pytest.TestReport]) -> None:
-        """Adds to `reports`, also if the run breaks off."""
+        """Runs the test in virtual time. The reports are appended to `reports`, so that the caller has them even if the run fails midway."""
         for marker in item.iter_markers("virtual"):
-            # Nothing can be downloaded inside.
+            # The packages are installed first, because the run has no network access.
             if requirements := marker.kwargs.get("requirements"):
                 virtual_environment(requirements)
         config, started, cpu_before = item.config, time.monotonic(), _cpu_seconds_of_children()
@@ -83,13 +83,13 @@ class Outside:
         reports[-2].duration = time.monotonic() - started
 
     def options_of(self, item: pytest.Item) -> dict[str, object]:
-        """The harness's options and those of the test's suite. `--keep` stays outside, so that it cannot change the run."""
+        """The harness's options and those of the test's suite. `--keep` is left out, so that it cannot change the run."""
         groups = (self.parser.getgroup(name) for name in ("ozonide", item.path.parent.name))
         return {option.dest: item.config.getoption(option.dest) for group in groups for option in group.options if option.dest != "keep"}
 
 
 def _report(item: pytest.Item, data: dict[str, object]) -> pytest.TestReport:
-    # JSON has no tuples, by which pytest recognizes the reason of a skip.
+    # JSON has turned tuples into lists, but pytest recognizes the reason for a skip only as a tuple.
     data |= {name: tuple(value) for name in ("location", "longrepr") if isinstance(value := data[name], list)}
     return item.config.hook.pytest_report_from_serializable(config=item.config, data=data | {"nodeid": item.nodeid})
 

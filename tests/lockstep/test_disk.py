@@ -1,4 +1,4 @@
-"""Virtual disks keep Linux's promises, and no more."""
+"""Virtual disks give the guarantees that Linux gives, and no stronger ones."""
 
 import errno
 import os
@@ -23,7 +23,7 @@ def disk(tmp_path):
 
 
 def states_after_cuts(disk, change):
-    """The files that power cuts leave, if `change` is given a durable file with "old"."""
+    """The distinct states in which power cuts leave the disk after `change` is applied to a durable file that contains "old"."""
     states = set()
     for _ in range(CUTS):
         for path in disk.point.iterdir():

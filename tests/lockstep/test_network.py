@@ -32,7 +32,7 @@ def connection(network):
 
 @contextlib.contextmanager
 def lasting(seconds):
-    """The kernel rounds its timers up."""
+    """Asserts that the block takes about `seconds`. It may take longer, because the kernel rounds its timers up."""
     began = time.monotonic()
     yield
     assert seconds - 0.2 < time.monotonic() - began < seconds + 0.7

@@ -1,4 +1,4 @@
-"""The work directory of a run, from inside. It ends with the run, and only its logs are kept: the seed brings back the rest."""
+"""The work directory, as a run sees it. It disappears with the run, and only the logs are kept, because the seed reproduces the rest."""
 
 import os
 import pathlib
@@ -16,7 +16,9 @@ def set_up() -> None:
 
 
 def save_logs() -> list[pathlib.Path]:
-    """Returns the copies in `RESULTS`. It stays off the daemons' disks, which may be frozen, and skips the write-ahead logs of RocksDB."""
+    """Copies the logs to `RESULTS`, and returns the copies.
+
+    It skips the daemons' disks, because they may be frozen, and the write-ahead logs of RocksDB, which also end in `.log`."""
     saved = []
     for parent, directories, files in os.walk(WORK):
         directories[:] = [name for name in directories if name != "data"]
