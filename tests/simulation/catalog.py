@@ -38,28 +38,28 @@ Method = TypeVar("Method", bound=Callable[[Any, random.Random], None])
 
 
 class Feature:
-    """A run creates one instance of each feature of its plan."""
+    """A group of actions, with the setup and the checks that they need. A run creates one instance of each feature of its plan."""
 
     NAME: ClassVar[str]
-    # Clients act beside everything. Faults and operators take turns, unless the plan lets faults overlap.
+    # The actions of clients run concurrently with all others. Faults and operators take turns, unless the plan lets faults overlap.
     ROLE: ClassVar[Role] = "client"
-    # The share of the seeds that have it, among those that can.
+    # The share of the seeds that have this feature, among those that can have it.
     CHANCE: ClassVar[float] = 0.3
-    # Features that it brings along. They are configured and started before it.
+    # The features that this one requires. They join the plan with it, and are configured and started before it.
     NEEDS: ClassVar[tuple[str, ...]] = ()
-    # Features that test it best. Most of the seeds that have it also have these.
+    # The features that test this one best. Each of them joins most of the plans that have this one.
     PREFERS: ClassVar[tuple[str, ...]] = ()
-    # Features with a lower one are configured and started first. It must not be below that of a feature that it needs.
+    # Features are configured and started in ascending `ORDER`, so a feature's value must not be below that of one in its `NEEDS`.
     ORDER: ClassVar[int] = 0
-    # Features that it cannot be combined with.
+    # The features that this one cannot be combined with.
     EXCLUDES: ClassVar[tuple[str, ...]] = ()
-    # Of `s3g`, `hdfs`, `httpfs` and `nbd`.
+    # The gateways that this feature uses, out of `s3g`, `hdfs`, `httpfs` and `nbd`.
     GATEWAYS: ClassVar[tuple[str, ...]] = ()
-    # With any of these, it is in none of the seeds that change no setting.
+    # The cluster settings that this feature needs. A feature that has any is left out of the seeds that test the defaults.
     SETTINGS: ClassVar[dict[str, object]] = {}
-    # Programs that it finds in `run.programs`: `client`, or `previous` for the last release.
+    # The programs that this feature expects in `run.programs`: `client`, or `previous` for the last release.
     PROGRAMS: ClassVar[tuple[str, ...]] = ()
-    # The subcommands and OM operations that it uses outside its actions.
+    # The subcommands and OM operations that this feature uses outside its actions.
     COVERS: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, run: "Run") -> None:
@@ -74,35 +74,35 @@ class Feature:
         return other.NAME in cls.EXCLUDES
 
     def configure(self) -> None:
-        """Before any daemon runs."""
+        """Called before any daemon runs."""
 
     def start(self) -> None:
-        """When the cluster is ready."""
+        """Called when the cluster is ready, before the first step."""
 
     def after_step(self) -> None:
-        """After each action of any feature, in its thread. It must be cheap."""
+        """Called after each action of any feature, in that action's thread. It runs often, so it must be cheap."""
 
     def meet_disturbance(self) -> None:
-        """When a fault or a procedure is about to begin, in its thread. It must not wait."""
+        """Called when a fault or a procedure is about to begin. It runs in the thread of that disturbance, so it must not wait."""
 
     def settle(self) -> None:
-        """When the cluster has recovered from a fault. It waits for what has to follow from that, which the next fault could hide."""
+        """Called when the cluster has recovered from a fault. It waits for the fault's consequences, which the next fault could hide."""
 
     def roll_back(self, since: float) -> None:
-        """A restore has begun another history. What was acknowledged from this `time.monotonic()` on may be lost."""
+        """Called when the OMs are restored to an earlier state. Writes acknowledged from `since` on, a `time.monotonic()`, may be lost."""
 
     def verify(self) -> None:
-        """Reads back everything, when the faults have ended."""
+        """Called when the faults have ended, to read back everything that the feature has stored."""
 
     def delete_all(self) -> None:
-        """Deletes what it has stored, so that the space must return. What cannot be deleted is added to `run.kept_bytes`."""
+        """Deletes all that the feature has stored, so that the space must return. It adds what it cannot delete to `run.kept_bytes`."""
 
 
 @dataclass(frozen=True)
 class Action:
-    # Relative to the other actions of its feature.
+    # How often the action is drawn, relative to the other actions of its feature.
     weight: float
-    # The subcommands and OM operations that it uses.
+    # The subcommands and OM operations that the action uses.
     covers: tuple[str, ...]
 
 
@@ -123,11 +123,11 @@ def features() -> dict[str, type[Feature]]:
 
 @functools.cache
 def actions(feature: str) -> dict[str, Action]:
-    """By their full names, such as `objects.put`."""
+    """The actions of a feature by their full names, such as `objects.put`."""
     members = {name: getattr(features()[feature], name) for name in dir(features()[feature])}
     return {f"{feature}.{name}": member.action for name, member in members.items() if hasattr(member, "action")}
 
 
 def with_needs(names: Iterable[str]) -> list[str]:
-    """Each after those that it needs."""
+    """The named features and all that they need, ordered so that each feature follows those that it needs."""
     return list(dict.fromkeys(needed for name in names for needed in [*with_needs(features()[name].NEEDS), name]))

@@ -27,7 +27,7 @@ from tests.simulation.plan import REAL_TIME, STEPS, Plan, Scope, generate
 from tests.simulation.shrink import shrink
 from tests.simulation.trial import Trials, Verdict, programs_beside
 
-# An action that has never succeeded in so many attempts tests nothing.
+# An action that has not succeeded once in this many attempts tests nothing, so the search fails.
 FUTILE_ATTEMPTS_MAX = 50
 # Where each of `Feature.PROGRAMS` comes from.
 SOURCES = {"previous": "--previous", "client": "simulation-client beside --ozone"}
@@ -99,7 +99,7 @@ def parser() -> argparse.ArgumentParser:
 
 
 def check_options(given: argparse.Namespace) -> None:
-    """An option that a search ignored would make its result mean something else."""
+    """Rejects conflicting options, because a search that silently ignored one would not test what the user asked for."""
     drawing = {"--layout": given.layout, "--with": given.required, "--without": given.without, "--only": given.only, "--steps": given.steps != STEPS}
     if given.replay and (ignored := [option for option, value in (drawing | {"--focus": given.focus}).items() if value]):
         raise ValueError(f"--replay draws no plan, so it takes no {' or '.join(ignored)}")

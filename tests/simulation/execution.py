@@ -22,7 +22,7 @@ from tests.simulation.plan import Plan, Step
 from tests.simulation.run import Run
 from tests.simulation.site import Site
 
-# For each wait of a procedure.
+# The time limit of each wait in a procedure.
 PATIENCE_SECONDS = 1200
 STEP_SECONDS_MAX = 3600
 
@@ -44,7 +44,7 @@ class Execution:
         except Failed as failure:
             raise Violation("time: a request fails", failure) from None
         except Inapplicable as error:
-            # The run would count as clean.
+            # This is an error, because otherwise the run would count as clean without having been checked.
             raise RuntimeError("the start or a final check was skipped") from error
 
     def start(self) -> None:
@@ -157,7 +157,7 @@ def main() -> None:
     execution.write_results()
     if probe := os.environ.get("SIMULATION_AFTERWARDS"):
         os.system(f"export PATH={SHARED}:$PATH OZONE_CONF_DIR={run.site.conf}; {probe}")
-    # The namespaces end with this process, and take the daemons and disks along.
+    # Nothing needs to be cleaned up, because the daemons and disks disappear with the namespaces when this process ends.
     os._exit(0)
 
 

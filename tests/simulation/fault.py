@@ -1,4 +1,4 @@
-"""What the faults in `actions` share: choosing and aiming at a target, and what docs/operate/failures.md lets its absence cost."""
+"""What the faults in `actions` share: choosing a target and a moment, and the delays that docs/operate/failures.md allows for it."""
 
 import contextlib
 import itertools
@@ -16,15 +16,16 @@ from tests.simulation.catalog import Feature
 from tests.simulation.oracle.latency import OUTAGE, RECOVERY_SECONDS, Disturbance, Kind
 from tests.simulation.outcomes import Inapplicable
 
-# Around the timeouts of elections, connections and heartbeats, and those after which a datanode is stale and dead.
+# The durations of faults in seconds, with their weights. They lie around the timeouts of elections, connections and heartbeats, and around the times
+# after which a datanode is stale and dead.
 DURATION_WEIGHTS = {0.05: 10, 1.5: 22, 7: 35, 30: 10, 60: 5, 120: 2, 400: 1, 700: 0.3}
 AIM_SECONDS_MAX = 3
 HEARTBEAT_SECONDS = 30
-# Until `status` names a daemon that is away, which takes "about 15 s", and one whose disk has a fault, which takes two heartbeats.
+# `status` must name a daemon that is down after "about 15 s", and one whose disk has a fault after two heartbeats.
 NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 2 * HEARTBEAT_SECONDS
-# As in deploy/systemd.
+# The units in deploy/systemd restart a daemon after this delay.
 RESTART_SECONDS = 5
-# Enough for a start and an election.
+# This is enough for the OMs and SCMs to start and elect their leaders.
 HEAD_START_SECONDS = 3
 # The features whose faults leave the disks as they were.
 TRANSIENT_FAULTS = ("crashes", "hangs", "network", "outages", "power")
@@ -35,12 +36,14 @@ def duration(choice: random.Random) -> float:
 
 
 class Fault(Feature):
-    """An action ends as soon as the daemons are started again, so that the next steps meet their recovery."""
+    """A feature that injects faults. Its actions end as soon as the daemons are started again, so that the next steps run during the recovery."""
 
     ROLE = "fault"
 
     def choose_daemon(self, choice: random.Random, among: Iterable[str] | None = None) -> str:
-        """One that runs, on a machine without a fault. Leaders are likely. The loss of a gateway excuses much, so it is rare."""
+        """Chooses a running daemon on a machine that has no fault.
+
+        Leaders are preferred. Gateways are chosen rarely, because the loss of one excuses almost any failed request."""
         names = [name for name in among or self.site.daemons if name in self.site.processes and machine_of(name) not in self.run.faulty_machines]
         if not names:
             raise Inapplicable
@@ -51,7 +54,7 @@ class Fault(Feature):
         return self.choose_daemon(choice, [*self.site.scms, *self.site.oms, *self.site.datanodes])
 
     def choose_group(self, choice: random.Random) -> list[str]:
-        """Daemons without which a service has no majority."""
+        """Chooses a group of daemons without which a service has no majority."""
         site = self.site
         group = choice.choice([site.datanodes, site.datanodes[:2], site.oms, site.scms, [*site.scms, *site.oms, *site.datanodes]])
         if self.run.faulty_machines or not (running := [name for name in group if name in site.processes]):
@@ -59,7 +62,7 @@ class Fault(Feature):
         return running
 
     def neighbors(self, name: str) -> list[str]:
-        """The running daemons of its machine, with itself."""
+        """The running daemons on the machine of `name`, including that daemon."""
         return [other for other in self.site.daemons_on(machine_of(name)) if other in self.site.processes]
 
     def stall_without(self, names: list[str]) -> float:
@@ -72,7 +75,7 @@ class Fault(Feature):
 
     @contextlib.contextmanager
     def hitting(self, what: str, names: list[str], stall: float | None = None, kind: Kind = "exit") -> Iterator[Disturbance]:
-        """By default it may cost as much as the absence of these daemons."""
+        """Declares a fault of these daemons for the duration of the block. By default it may delay requests as much as their absence does."""
         machines = {machine_of(name) for name in names}
         if machines & self.run.faulty_machines:
             raise Inapplicable
@@ -87,14 +90,16 @@ class Fault(Feature):
             self.run.faulty_machines -= machines
 
     def silence_machine(self, names: list[str], seconds: float) -> None:
-        """Holds a machine that acknowledges nothing. The kernel of a client doubles its wait for that, which no gateway can help."""
+        """Waits while a machine acknowledges no packets.
+
+        If it has a gateway, the recovery may take as long again, because the client's kernel doubles its retransmission timeout meanwhile."""
         self.hold(names, seconds)
         if set(names) & set(self.site.gateways):
             next(it for it in reversed(self.run.latency.disturbances) if it.daemons == names).recovery += seconds
 
     @contextlib.contextmanager
     def aimed_at(self, name: str, choice: random.Random) -> Iterator[None]:
-        """Runs the block while the daemon stands at one of its next sends, syncs or log lines."""
+        """Runs the block while the daemon is stopped at one of its next sends, syncs or log lines."""
         events: dict[Literal["send", "sync", "output"], int] = {"send": 30, "sync": 8, "output": 4}
         event = choice.choice(list(events))
         count, child = choice.randint(1, events[event]), self.site.processes[name].child
@@ -106,7 +111,7 @@ class Fault(Feature):
 
     @contextlib.contextmanager
     def impairing(self, names: list[str], notice: float = NOTICE_SECONDS) -> Iterator[None]:
-        """The fault of these daemons is in place throughout the block."""
+        """Marks these daemons as impaired throughout the block, so that `status` must name them after `notice` seconds."""
         self.run.impaired |= dict.fromkeys(names, time.monotonic() + notice)
         yield
         for name in names:
@@ -117,7 +122,9 @@ class Fault(Feature):
             time.sleep(seconds)
 
     def start_again(self, names: list[str], choice: random.Random) -> None:
-        """Often the datanodes come last, since requests reach their first moments only if the other daemons already serve."""
+        """Starts the daemons in a random order.
+
+        The datanodes often come last, because requests reach a datanode in its first moments only if the other daemons already serve."""
         gap, order, datanodes = choice.choice([0, 0, 0.3, 6]), choice.sample(names, len(names)), self.site.datanodes
         if head_start := choice.choice([0, HEAD_START_SECONDS]):
             order.sort(key=lambda name: name in datanodes)
@@ -128,7 +135,7 @@ class Fault(Feature):
             self.site.up(name)
 
     def supervise(self, names: list[str], seconds: float) -> None:
-        """Waits, and restarts those that exit, as a service manager does."""
+        """Waits for `seconds`, and meanwhile restarts each of these daemons that exits, as a service manager does."""
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0:
             time.sleep(min(left, RESTART_SECONDS))
@@ -138,7 +145,7 @@ class Fault(Feature):
                     self.site.up(name)
 
     def admit_fault(self, choice: random.Random) -> None:
-        """In the middle of a procedure: injects one of the plan's transient faults, if it has any, and waits for the recovery."""
+        """Injects one of the plan's transient faults, if it has any, and waits for the recovery. Procedures call this between their steps."""
         if actions := [it for name in TRANSIENT_FAULTS if name in self.run.features for it in catalog.actions(name)]:
             (name, method), earlier = choice.choice(actions).split("."), len(self.run.latency.disturbances)
             with contextlib.suppress(Inapplicable):

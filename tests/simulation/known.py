@@ -4,7 +4,7 @@ import re
 
 from tests.simulation.outcomes import Violation
 
-# By their names. A pattern is searched in `RULE: DETAILS`, and must match no other fault.
+# The pattern of each case, by the name of the case. A pattern is searched in `RULE: DETAILS`, and must match no other fault.
 CASES: dict[str, str] = {}
 
 

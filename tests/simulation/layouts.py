@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 @dataclass(frozen=True)
 class Layout:
     datanodes: int
-    # Three OMs and three SCMs on the first machines, or else one of each.
+    # With HA, the first three machines each have an OM and an SCM. Without it, there is one of each.
     is_ha: bool
-    # Its share of the seeds.
+    # How often the layout is drawn, relative to the others.
     weight: float
-    # What the manual demands for it, beside addresses and directories.
+    # The settings that the manual requires for the layout, apart from addresses and directories.
     settings: dict[str, object] = field(default_factory=dict)
 
 

@@ -1,4 +1,4 @@
-"""Background requests. They come in bursts when something happens to the cluster, and are rare while it only waits for a timer."""
+"""Background requests. They come in bursts when something happens to the cluster, and are rare while the run only waits for a timer."""
 
 import random
 import threading
@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from tests.simulation.run import Run
 
-# Of the requests of a burst, in seconds. Each is varied by a factor of two.
+# The requests of a burst follow the event after these delays, in seconds. Each delay is varied by up to a factor of two.
 BURST_DELAYS = (0.003, 0.05, 0.3, 1.5)
 # Events that are closer than this share a burst.
 BURST_INTERVAL_SECONDS = 0.2
-# During an outage, the requests of bursts would pile up.
+# The number of pending requests is limited, because during an outage those of successive bursts would pile up.
 PENDING_MAX = 8
-# So long after the last event, only this share of the requests is sent.
+# Once `CALM_SECONDS` have passed since the last event, only `CALM_SHARE` of the steady requests are sent.
 CALM_SECONDS, CALM_SHARE = 30, 0.3
 
 
 class Load:
-    """`work` may run beside itself."""
+    """Calls `work` steadily and in bursts. The calls can overlap, so `work` must be safe to run in several threads."""
 
     def __init__(self, run: "Run", name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
         self.run, self.name, self.work = run, name, work

@@ -1,4 +1,6 @@
-"""Few steps are in progress when a fault begins, so they alone would hardly ever have an indeterminate result."""
+"""Extra actions that run just as a fault begins.
+
+Few steps of a plan are in progress at that moment, so without these a request would hardly ever have an indeterminate result."""
 
 import functools
 import random
@@ -9,14 +11,14 @@ from tests.simulation import catalog
 from tests.simulation.catalog import Feature
 from tests.simulation.oracle.latency import OUTAGE
 
-# Of the faults and outages that a feature meets, and of the other steps of procedures.
+# The chance that a feature acts when a fault or an outage begins, and when any other step of a procedure begins.
 FAULT_SHARE, PROCEDURE_SHARE = 0.5, 0.1
 ACTIONS_MAX = 3
 PAUSES_IN_SECONDS = (0, 0, 0.003, 0.05, 1)
 
 
 class MeetingFaults(Feature):
-    """It performs a few of its actions as a disturbance begins."""
+    """A feature that performs a few of its actions as a disturbance begins."""
 
     _burst: threading.Thread | None = None
 

@@ -2,7 +2,7 @@
 
 
 class Inapplicable(Exception):
-    """It has nothing to act on."""
+    """The action has nothing to act on."""
 
 
 class Failed(RuntimeError):

@@ -14,28 +14,29 @@ from tests.simulation import catalog
 from tests.simulation.layouts import CORES, DISK_GIGABYTES, LAYOUTS
 
 STEPS = 120
-# The feature with which a plan runs without the library.
+# A plan with this feature runs in real time, without the lockstep library.
 REAL_TIME = "real-time"
-# Of the steps that are faults or procedures.
+# The share of the steps that are faults or procedures.
 DISTURBANCE_SHARE = 0.08
-# Each draw of one of these lowers its weight by this factor.
+# Each time a fault or a procedure is drawn, its weight is multiplied by this factor, so that a plan has a variety of them.
 REDRAW_FACTOR = 0.3
-# A plan has at least so many features with these roles.
+# A plan has at least this many features of each role.
 FEATURES_MIN: dict[catalog.Role, int] = {"client": 2, "fault": 2}
-# Of a feature that another one of the plan prefers.
+# The chance that a feature joins a plan if another feature of the plan lists it in `PREFERS`.
 PREFERRED_CHANCE = 0.6
-# Of the seeds in which one fault comes again and again, and of the turns that it takes there.
+# The share of the seeds that repeat one fault, and the share of the disturbances that this fault makes up in such a seed.
 REPEATING_SHARE, REPEATED_SHARE = 0.15, 0.7
-# Most steps follow at once, so that they meet a failover or a restart. The services run during faults and recoveries.
+# The pauses before steps in seconds, with their weights. Most steps follow at once, so that they run into a failover or a restart. Long pauses are
+# rare, because the background services get their time during faults and recoveries.
 PAUSE_WEIGHTS = {0: 50, 0.01: 15, 0.2: 15, 2: 10, 15: 1, 70: 0.1, None: 10}
 
 
 class Step(NamedTuple):
     action: str
     seed: int
-    # In seconds, before it. `None` waits for the end of the faults.
+    # The pause before the step, in seconds. With `None`, the step waits for the end of the faults.
     pause: float | None
-    # Otherwise the next step waits for its end.
+    # Whether the next step may begin before this one has ended.
     is_concurrent: bool
 
 
@@ -50,7 +51,7 @@ class Plan:
     faults_overlap: bool
     features: list[str]
     steps: list[Step]
-    # Whether it ends by deleting everything and waiting for the space, which takes longer than its steps.
+    # Whether the run ends by deleting everything and waiting for the space to return, which takes longer than all its steps.
     awaits_space: bool
 
     def describe(self) -> str:
@@ -81,12 +82,12 @@ class Scope:
     required: Sequence[str] = ()
     excluded: Collection[str] = ()
     steps: int = STEPS
-    # A plan has as many of these as can be combined, and draws no other clients that have actions.
+    # A plan has as many of these features as can be combined, and no other client features that have actions.
     focus: Sequence[str] = ()
 
 
 def generate(seed: int, scope: Scope) -> Plan:
-    """Even seeds change no setting, unless a required feature or one in focus does."""
+    """Draws the plan of a seed. An even seed changes no setting, unless a required feature or one in focus does."""
     choice, known = random.Random(seed), catalog.features()
     required = catalog.with_needs(scope.required)
     if not (layouts := [name for name in scope.layouts if all(known[feature].fits(LAYOUTS[name]) for feature in required)]):
@@ -111,7 +112,7 @@ def generate(seed: int, scope: Scope) -> Plan:
     features = required
     for name in sorted(scope.focus, key=lambda it: random.Random(f"{seed} focus {it}").random()):
         features = extend(features, name)
-    # Each feature has its own draw, so that a new one changes only the seeds that have it.
+    # Each feature has its own random draw, so that adding a feature changes only the seeds that get it.
     draws = {name: random.Random(f"{seed} {name}").random() for name, feature in known.items() if feature.CHANCE}
     for name in sorted(draws, key=lambda it: draws[it] / known[it].CHANCE):
         is_lacking = any(_with_role([name], role) and len(_with_role(features, role)) < count for role, count in FEATURES_MIN.items())
@@ -136,7 +137,7 @@ def _with_role(features: list[str], *roles: catalog.Role) -> list[str]:
 
 
 def _shares(features: list[str], favor: Callable[[], float] = lambda: 1) -> dict[str, float]:
-    """Of their actions. Each feature has the same in all."""
+    """The share of each action of these features. The shares of each feature add up to 1, however many actions it has."""
     weights = [{it: action.weight * favor() for it, action in catalog.actions(name).items()} for name in features]
     return {action: weight / sum(own.values()) for own in weights for action, weight in own.items()}
 
@@ -146,7 +147,7 @@ def _draw(choice: random.Random, shares: dict[str, float]) -> str:
 
 
 def _disturbances(choice: random.Random, features: list[str], focus: Sequence[str]) -> Iterator[str]:
-    """They take nearly all of a run's time. So a seed either varies them, or repeats one fault on purpose."""
+    """Draws faults and procedures. They take nearly all of a run's time, so a seed either varies them or repeats one fault on purpose."""
     shares, faults = _shares(_with_role(features, "fault", "operator")), _shares(_with_role(features, "fault"))
     for name in _with_role([it for it in features if it in focus], "fault", "operator"):
         yield max(catalog.actions(name), key=shares.__getitem__)

@@ -1,4 +1,4 @@
-"""What the operator's procedures in `actions` share: running the manual's commands, and waiting as it says."""
+"""What the operator's procedures in `actions` share: running the manual's commands, and waiting as the manual says."""
 
 import contextlib
 import random
@@ -23,14 +23,14 @@ from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.site import COMMAND_SECONDS_MAX, kind
 
 T = TypeVar("T")
-# For what takes a few heartbeats.
+# The default time limit of a wait is enough for what takes a few heartbeats.
 WAIT_SECONDS_MAX = 180
-# The digit of the machine for further daemons.
+# The digit of the machine on which procedures add further daemons.
 SPARE = 6
 
 
 class Procedure(Fault):
-    """An action meets only the faults that it admits, and leaves all daemons ready."""
+    """A feature of operator procedures. An action suffers only the faults that it injects with `admit_fault`, and leaves all daemons ready."""
 
     ROLE, NEEDS, ORDER = "operator", ("truth",), 6
 
@@ -39,13 +39,15 @@ class Procedure(Fault):
         return self.run.feature(Truth)
 
     def begin(self) -> Json:
-        """An operator gives up redundancy only in a healthy cluster, and not in the middle of an upgrade."""
+        """Waits for a clean status, and returns the report.
+
+        It raises `Inapplicable` in an unhealthy cluster or during an upgrade, because an operator would not give up redundancy then."""
         if self.site.programs or defects(report := self.truth.await_clean_status()):
             raise Inapplicable
         return report
 
     def admin(self, *words: object, refusal: str | None = None) -> str:
-        """Runs `ozone admin`, which may fail only with the words of `refusal`."""
+        """Runs `ozone admin`. The command may fail only if its output contains `refusal`."""
         return self.on(None, "admin", *words, refusal=refusal)
 
     def launch(self, name: str | None, *words: object) -> subprocess.Popen[str]:
@@ -55,7 +57,7 @@ class Procedure(Fault):
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def on(self, name: str | None, *words: object, refusal: str | None = None) -> str:
-        """Runs a command on the machine of a daemon, confirms its questions, and returns what it prints. Root gets one more."""
+        """Runs a command on the machine of a daemon, and returns its output. It answers yes twice, because root is asked one more question."""
         child = self.launch(name, *words)
         output = child.communicate("y\ny\n", COMMAND_SECONDS_MAX)[0]
         self.run.log(output.strip()[-1200:] or f"exit code {child.returncode}")
@@ -64,7 +66,9 @@ class Procedure(Fault):
         return output
 
     def interrupt(self, choice: random.Random, name: str | None, *words: object) -> str:
-        """Sometimes runs a command, kills it at one of its syncs or sends, and returns what it has printed. With fewer, it finishes."""
+        """Sometimes starts a command and kills it at one of its syncs or sends. Returns what the command has printed.
+
+        A command that has fewer syncs or sends than the drawn number runs to its end."""
         if choice.random() < 0.35:
             child = self.launch(name, *words)
             if control.stop_at(child.pid, choice.choice(["sync", "sync", "send"]), choice.randint(1, choice.choice([5, 40]))):
@@ -74,7 +78,7 @@ class Procedure(Fault):
         return ""
 
     def follow(self, choice: random.Random, heading: str, *names: str, **options: Any) -> str:
-        """`Operated.follow` with interruptions. Returns what the commands print."""
+        """Runs a section of the manual as `Operated.follow` does, but may interrupt and repeat each command. Returns what the commands print."""
         printed = []
 
         def execute(name: str, *words: object) -> None:
@@ -126,7 +130,9 @@ class Procedure(Fault):
 
     @contextlib.contextmanager
     def without(self, what: str, *names: str) -> Iterator[None]:
-        """The block ends these daemons and starts them. Once they are ready, the next can go without adding up to an outage."""
+        """Declares that the block stops and starts these daemons, and then waits until they are ready.
+
+        The next daemon can therefore be stopped without the two absences adding up to an outage."""
         stall, machines = self.stall_without(list(names)), {machine_of(name) for name in names}
         with self.run.disturbance(f"{what} ({' '.join(names)})", stall, machines, RETRY_SECONDS if stall == OUTAGE else 0) as disturbance:
             disturbance.daemons = names

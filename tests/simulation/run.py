@@ -23,7 +23,7 @@ from tests.simulation.site import Site
 F = TypeVar("F", bound=Feature)
 # What a datanode logs once it has reached SCM, how often its log is read for that, and for how long.
 SERVING, SERVING_POLL_SECONDS, SERVING_SECONDS_MAX = b"is serving requests", 0.02, 20
-# Until the last reply of a killed daemon has reached its client, also through a gateway.
+# The last reply of a killed daemon reaches its client within this time, even through a gateway.
 LAST_REPLY_SECONDS = 0.1
 
 
@@ -33,33 +33,33 @@ class Run:
         self.features: dict[str, Feature] = {}
         self.latency = Latency()
         self.faulty_machines: set[str] = set()
-        # The OM and the SCM that have led when an operator last looked.
+        # The OM and the SCM that were the leaders in the last status report.
         self.leaders: list[str] = []
         self.loads: list[Load] = []
         site.on_start = self.meet_start
-        # The daemons that do not work, and from when on `status` must name each.
+        # The daemons that do not work, each with the time from which `status` must name it.
         self.impaired: dict[str, float] = {}
-        # What stays on each disk after `Feature.delete_all`, such as locked objects.
+        # The bytes that may stay on each disk after `Feature.delete_all`, such as those of locked objects.
         self.kept_bytes = 0
         self.roll_backs = 0
         self.threads: list[threading.Thread] = []
         self.steps_have_ended = threading.Event()
-        # The first one ends the run.
+        # The first violation, which ends the run.
         self.violation: Violation | None = None
         self.has_ended = threading.Event()
         self.known_cases: collections.Counter[str] = collections.Counter()
         self._tolerates_known = tolerates_known
 
     def log(self, text: str) -> None:
-        """Its times are those of the daemons' logs."""
+        """Prints a line whose timestamp can be compared with those in the daemons' logs."""
         print(f"{datetime.datetime.now(datetime.UTC):%H:%M:%S.%f} [{threading.current_thread().name}] {text}")
 
     def feature(self, kind: type[F]) -> F:
-        """One that the caller needs."""
+        """The run's instance of a feature. The caller must list that feature in its `NEEDS`."""
         return cast(F, self.features[kind.NAME])
 
     def report(self, violation: Violation) -> None:
-        """Ends the run, unless it is a known case."""
+        """Ends the run with a violation, unless the violation is a known case."""
         if self._tolerates_known and (case := known.case_of(violation)):
             self.known_cases[case] += 1
             self.log(f"known case: {case}: {violation}")
@@ -69,7 +69,7 @@ class Run:
             self.has_ended.set()
 
     def attempt(self, work: Callable[[], object]) -> str:
-        """Returns how it has ended."""
+        """Runs `work`, and returns its outcome: "succeeded", "failed" or "inapplicable"."""
         try:
             work()
         except Inapplicable:
@@ -85,14 +85,14 @@ class Run:
         return "failed"
 
     def spawn(self, name: str, work: Callable[[], object]) -> threading.Thread:
-        """The final checks wait for it."""
+        """Runs `work` in a new thread, for which the final checks wait."""
         thread = threading.Thread(target=self.attempt, args=[work], name=name, daemon=True)
         thread.start()
         self.threads.append(thread)
         return thread
 
     def repeat(self, name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
-        """Repeats it at a steady pace until the steps end."""
+        """Calls `work` in a new thread, on average every `mean_seconds`, until the steps have ended."""
         choice = random.Random(f"{self.plan.schedule} {name}")
 
         def loop() -> None:
@@ -102,7 +102,7 @@ class Run:
         self.spawn(name, loop)
 
     def load(self, name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
-        """Like `repeat`, for requests that are to meet the beginning and the end of each disturbance, and each start of a daemon."""
+        """Works like `repeat`, and adds bursts of calls when a disturbance begins or ends and when a daemon starts."""
         self.loads.append(Load(self, name, mean_seconds, work))
 
     def burst(self) -> None:
@@ -125,7 +125,9 @@ class Run:
 
     @contextlib.contextmanager
     def request(self, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX, writes: int = 1) -> Iterator[float]:
-        """Judges the latency of the block, and a `Failed` from it. Yields when it has begun. `seconds` is its limit without a fault."""
+        """Judges the block as one request: its latency, and whether it may raise `Failed`.
+
+        Yields the time at which the request began. `seconds` is its time limit without a fault."""
         began, failure = time.monotonic(), None
         try:
             yield began
@@ -139,7 +141,7 @@ class Run:
             raise failure
 
     def ozone(self, *words: object, seconds: float = UNDISTURBED_SECONDS_MAX, user: str | None = None, input: bytes = b"", writes: int = 1) -> bytes:
-        """A command as a request that has to succeed. For one that may be refused, use `request` and `site.command`."""
+        """Runs a command as a request that has to succeed. For a command that may be refused, use `request` and `site.command`."""
         what = " ".join(map(str, ["ozone", *words]))
         self.log(what)
         with self.request(what, seconds, writes):
@@ -152,7 +154,7 @@ class Run:
     def disturbance(
         self, what: str, stall: float, machines: Collection[str] = (), recovery: float = RECOVERY_SECONDS, kind: Kind = "procedure"
     ) -> Iterator[Disturbance]:
-        """Declares what the manual lets the block do to clients."""
+        """Declares the block as a disturbance, with the delay that the manual allows it to cause for clients."""
         self.latency.disturbances.append(disturbance := Disturbance(what, stall, machines, recovery, kind=kind))
         self.log(f"begin: {what}")
         self.burst()
@@ -172,7 +174,7 @@ class Run:
 
     @contextlib.contextmanager
     def within_one_history(self) -> Iterator[None]:
-        """For requests that build on each other. If a restore comes between them, the block is `Failed`, whatever it has seen."""
+        """Wraps requests that build on each other. If a restore comes between them, the block raises `Failed`, whatever it has seen."""
         before = self.roll_backs
         try:
             yield
@@ -183,7 +185,7 @@ class Run:
             raise Failed("a restore may have undone the earlier requests")
 
     def roll_back(self, since: float) -> None:
-        """A procedure calls this when the old OMs are gone, and before the restored ones serve."""
+        """Tells all features of a restore. A procedure calls this when the old OMs are gone, and before the restored ones serve."""
         time.sleep(LAST_REPLY_SECONDS)
         self.roll_backs += 1
         for feature in self.features.values():

@@ -23,11 +23,11 @@ from tests.simulation.outcomes import Failed, Inapplicable, Violation
 DIRECTORIES = ("a", "b")
 EVERYWHERE = (*DIRECTORIES, SNAPSHOTS)
 PATHS = ("a/x", "a/y", "b/x", "b/y")
-# Above this, a key is opened and committed in separate requests.
+# A larger key is opened and committed in separate requests.
 SMALL_BYTES_MAX = 64 << 10
 BUCKET_LAYOUTS = ("OBJECT_STORE", "FILE_SYSTEM_OPTIMIZED", "LEGACY")
 STOPS_MAX = 40
-# Enough for a few small keys.
+# This is enough to convert a few small keys.
 CONVERSION_SECONDS = 15
 
 
@@ -44,18 +44,18 @@ def pick(choice: random.Random, candidates: Iterable[str]) -> str:
 class Surveyed(MeetingFaults, abc.ABC):
     """A bucket whose readers the access oracle watches."""
 
-    # The bucket has the feature's name, in S3 too.
+    # The volume of the bucket. The bucket has the feature's name, also in S3.
     VOLUME: ClassVar[str]
     readers: Sequence[str] = USERS
     interfaces: Mapping[str, Probe]
     commands: Mapping[str, Probe] = {}
-    # Of the readers and of `superuser`.
+    # The S3 client of each reader and of `superuser`.
     clients: dict[str, S3]
     superuser: str
 
     @abc.abstractmethod
     def create_bucket(self, choice: random.Random) -> None:
-        """With its first files."""
+        """Creates the bucket and its first files."""
 
     def contradictions(self, view: View) -> Iterable[Violation]:
         return ()
@@ -78,7 +78,7 @@ class Surveyed(MeetingFaults, abc.ABC):
 
     def delete_all(self) -> None:
         for name in self.snapshots():
-            # An interrupted restore protects its snapshot for five minutes.
+            # The deletion is retried, because an interrupted restore protects its snapshot for five minutes.
             self.site.until(f"{name} is deleted", lambda name=name: not self.site.command("sh", "snapshot", "delete", self.root, name).returncode)
         for path in files(self.listing()):
             self.s3(self.superuser, "DELETE", path)
@@ -121,7 +121,7 @@ class Surveyed(MeetingFaults, abc.ABC):
         }
 
     def stepwise(self, user: str | None, *words: object, interruption: int | None = None) -> None:
-        """The readers try each state that the command passes through."""
+        """Runs a command one send at a time, so that the readers can try each state that it passes through."""
         seen = [self.listing(is_whole=False)]
         with SteppedCommand(self.run, user, *words) as running:
             for _ in itertools.takewhile(lambda _: running.advance(1), range(STOPS_MAX)):
@@ -131,7 +131,7 @@ class Surveyed(MeetingFaults, abc.ABC):
             running.finish()
 
     def actor(self, choice: random.Random, path: str) -> str:
-        """The owner, a reader, the superuser or anybody."""
+        """Chooses who acts on `path`: its owner, one of its readers, the superuser or any user."""
         entry = self.view.get(path, Entry(None, Permission("")))
         owner = entry.permission.owner
         candidates = choice.choices([{owner}, entry.readers - {owner} or {owner}, {self.superuser}, set(USERS)], [2, 4, 2, 1])[0]
@@ -156,15 +156,15 @@ class Surveyed(MeetingFaults, abc.ABC):
 
 
 class Sharing(Surveyed):
-    """Users write, copy, convert and restore its files."""
+    """A surveyed bucket whose files the users write, copy, convert and restore."""
 
     @abc.abstractmethod
     def change_permission(self, choice: random.Random, path: str | None = None) -> None:
-        """An action, which prefers what guards `path`."""
+        """An action that changes a permission, preferably one that guards `path`."""
 
     @abc.abstractmethod
     def of_write(self, user: str, path: str, content: int, headers: Mapping[str, str] | None) -> Change:
-        """`headers` are those of an S3 request."""
+        """What a write of `content` to `path` may change. `headers` are those of the S3 request, or `None` for another interface."""
 
     @abc.abstractmethod
     def of_restore(self, snapshot: str, roots: Sequence[str], deletes: bool) -> Change: ...
@@ -186,7 +186,7 @@ class Sharing(Surveyed):
 
     @action(weight=2, covers=["InitiateMultiPartUpload", "CommitMultiPartUpload", "CompleteMultiPartUpload", "AbortMultiPartUpload"])
     def upload_in_parts(self, choice: random.Random) -> None:
-        """The permissions change meanwhile."""
+        """Uploads a file in parts, and changes a permission before the upload is completed."""
         with self.survey.turn():
             path, content, headers = choice.choice(PATHS), next(self.lengths), self.upload_headers(choice)
             user = self.actor(choice, path)
@@ -200,7 +200,7 @@ class Sharing(Surveyed):
                 self.complete_upload(user, upload, etag)
 
     def begin_upload(self, user: str, path: str, headers: Mapping[str, str]) -> str:
-        """Returns the path and query of its requests."""
+        """Begins a multipart upload, and returns the path and query for its further requests."""
         begun = ElementTree.fromstring(self.s3(user, "POST", f"{path}?uploads", headers=headers).body)
         return f"{path}?uploadId={begun.findtext('{*}UploadId')}"
 
@@ -217,7 +217,7 @@ class Sharing(Surveyed):
             raise
 
     def put_by_command(self, choice: random.Random) -> None:
-        """The permissions change meanwhile."""
+        """Writes a file with `ozone sh` or `ozone fs`, and sometimes changes a permission while the command is stopped."""
         with self.survey.turn(), contextlib.ExitStack() as stack:
             path, content = choice.choice(PATHS), next(self.lengths) + choice.choice([0, SMALL_BYTES_MAX])
             user, source, target = self.actor(choice, path), self.local_file(content), f"{self.root}/{path}"
@@ -229,7 +229,7 @@ class Sharing(Surveyed):
                     return self.stepwise(user, *words)
                 running = stack.enter_context(SteppedCommand(self.run, user, *words))
                 is_stopped = running.advance(choice.randint(4, 16))
-                # Without a fault, its last request has ended by then.
+                # Without a fault, the last request that the command has sent ends within this time.
                 time.sleep(UNDISTURBED_SECONDS_MAX)
                 if not is_stopped or self.run.latency.since(running.began):
                     return running.finish()
@@ -246,7 +246,9 @@ class Sharing(Surveyed):
 
     @action(weight=3, covers=["CreateKey", "CommitKey"])
     def edit_object(self, choice: random.Random) -> None:
-        """S3 changes metadata or the storage class by a copy onto itself. Owners, colleagues and the superuser get equal shares."""
+        """Copies an object onto itself, which is how S3 changes metadata or the storage class.
+
+        The owner, a colleague and the superuser are equally likely to act."""
         with self.survey.turn() as view:
             pairs = [(user, path) for user in dict.fromkeys([*USERS, self.superuser]) for path in PATHS if path in view and self.reads(user, path)]
             pairs = [pair for pair in pairs if self.may_create(*pair)]
@@ -273,7 +275,8 @@ class Sharing(Surveyed):
                 self.complete_upload(user, upload, copied.findtext("{*}ETag", ""))
 
     def classes(self) -> list[str]:
-        """A single replica, or a write to all five datanodes, would not outlast a fault."""
+        """The storage classes to use. A plan with faults gets only STANDARD, because the others tolerate no lost datanode here:
+        they keep a single replica, or write to all five datanodes."""
         if any(feature.ROLE != "client" for feature in self.run.features.values()):
             return ["STANDARD"]
         return ["STANDARD", "REDUCED_REDUNDANCY", *["STANDARD_IA"] * (self.site.layout.datanodes >= 5)]
@@ -288,7 +291,7 @@ class Sharing(Surveyed):
 
     @action(covers=["sh bucket convert", "ConversionStep"])
     def convert(self, choice: random.Random) -> None:
-        """The job ends in the background, so it also meets the next actions."""
+        """Starts a conversion of the bucket. The job continues in the background, so it also overlaps with the next actions."""
         factor = "THREE" if self.site.layout.datanodes >= 3 else "ONE"
         factor = choice.choice([factor, "ONE"]) if len(self.classes()) > 1 else factor
         with self.survey.turn(), self.survey.changing(f"a conversion to {factor}", Change()):
@@ -311,7 +314,7 @@ class Sharing(Surveyed):
                 self.change_permission(choice)
             name, deletes = pick(choice, self.snapshots()), choice.random() < 0.5
             scope = choice.choice([[], [choice.choice(DIRECTORIES)], [choice.choice(PATHS)]])
-            # Only a superuser may.
+            # Only a superuser may restore, so the attempt of a user must change nothing.
             user = choice.choice(USERS) if self.commands and choice.random() < 0.1 else None
             change = Change() if user else self.of_restore(f"{SNAPSHOTS}/{name}", scope or [*DIRECTORIES, TRASH], deletes)
             words = [name, *scope, *["--delete"] * deletes]

@@ -30,7 +30,7 @@ def kind(name: str) -> str:
 
 
 class Site(Deployed):
-    """Its creator, and the threads that this starts, are on the clients' machine from then on."""
+    """The cluster of a run. The thread that creates it moves to the clients' machine, as do the threads that it starts afterwards."""
 
     POLL_SECONDS = 2
     network: VirtualNetwork
@@ -40,16 +40,16 @@ class Site(Deployed):
         self.DATANODES, self.IS_HA = self.layout.datanodes, self.layout.is_ha
         self.gateways = [f"{gateway}{GATEWAY_DIGIT}" for gateway in gateways]
         self.disk_bytes, self.cores = plan.disk_gigabytes << 30, plan.cores
-        # The administrator's. A cluster without security takes any secret.
+        # The administrator's S3 credentials. A cluster without security accepts any secret.
         self.s3_credentials = ("root", "any")
-        # By machine, in virtual time and in real time.
+        # The disk of each machine is in `drives` in virtual time, and in `images` in real time.
         self.drives: dict[str, Disk] = {}
         self.images: dict[str, Disks] = {}
         # The daemons that run another program than the one under test.
         self.programs: dict[str, pathlib.Path] = {}
         # Further environment variables, by daemon.
         self.variables: dict[str, dict[str, str]] = {}
-        # Each writes configuration files beside the site file of a daemon that is added later.
+        # When a daemon is added later, each of these callbacks writes further configuration files beside its site file.
         self.further_files: list[Callable[[str], None]] = []
         self.on_start: Callable[[str, Process], None] = lambda name, process: None
         network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
@@ -75,7 +75,7 @@ class Site(Deployed):
         return [f"{self.host(name)}:{S3_PORT}" for name in self.gateways if kind(name) == "s3g"]
 
     def add_further_gateway(self, name: str) -> None:
-        """On a machine of its own, before any daemon runs. Several features may ask for the same."""
+        """Adds a gateway on a machine of its own. Call this before any daemon runs. Several features may ask for the same gateway."""
         if name not in self.gateways:
             self.gateways.append(name)
             self.add_machine(machine_of(name))
@@ -122,7 +122,7 @@ class Site(Deployed):
         self.await_ready(*self.managers, *self.datanodes)
 
     def command_line(self, *words: object, user: str | None = None) -> tuple[list[str], dict[str, str]]:
-        """With its environment."""
+        """The command line and the environment with which `ozone` runs as `user`."""
         login = ["-D", f"ozonide.login.principal={user}"] if user and self.key_file.exists() else []
         environment = {**self.admin_environment(), **({"HADOOP_USER_NAME": user} if user and not login else {})}
         return [self.binary, "--config", str(self.conf), *login, *map(str, words)], environment

@@ -16,7 +16,7 @@ EXCUSED = collections.Counter(name for entry in REASONS for name in entry["names
 
 
 def subcommands(ozone: pathlib.Path) -> set[str]:
-    """Without aliases. The completion script also has the hidden ones, but not those of `ozone fs`."""
+    """All subcommands, without aliases. They come from the completion script, which includes hidden ones but not those of `ozone fs`."""
     script = subprocess.check_output([ozone, "completion", "bash"], text=True)
     paths, parents = {"ozone": ""}, set()
     for parent, word, child in sorted(re.findall(r'^ +(\w+),([\w-]+)\)\n +cmd="(\w+)"', script, re.MULTILINE)):
@@ -43,7 +43,7 @@ def operations() -> set[str]:
 
 
 def covered() -> set[str]:
-    """A feature that no seed draws or needs covers nothing."""
+    """The subcommands and operations that the features cover. A feature that no seed draws or needs covers nothing."""
     drawn = catalog.with_needs(name for name, feature in catalog.features().items() if feature.CHANCE)
     by_actions = {name for feature in drawn for action in catalog.actions(feature).values() for name in action.covers}
     return by_actions.union(*(catalog.features()[feature].COVERS for feature in drawn))

@@ -9,7 +9,7 @@ from tests.simulation.outcomes import Violation
 
 
 def first_miss(fault_seconds: int, critical_seconds: int, stall_seconds: int) -> int | None:
-    """The second at which the check fails, if a fault, a CRITICAL status and a stall begin together and last for so long."""
+    """The second at which the check fails, if a fault, a CRITICAL status and a stall begin together and last for the given times."""
     stalls = Stalls()
     for now in range(stall_seconds):
         report = {"status": "CRITICAL" if now < critical_seconds else "OK", "problems": []}

@@ -1,4 +1,4 @@
-"""Runs one plan in virtual time, from outside."""
+"""Starts the run of one plan in virtual time, and reads its verdict. This module itself runs in real time."""
 
 import dataclasses
 import json
@@ -16,9 +16,9 @@ class Verdict:
     # The rule that was broken, if any.
     rule: str = ""
     details: str = ""
-    # Of virtual time.
+    # The duration of the run in virtual time.
     seconds: float = 0
-    # Of the schedule, the traffic and the logs.
+    # The digests of the schedule, the traffic and the logs, by which `--twice` compares two runs.
     digests: list[str] = dataclasses.field(default_factory=list)
     # How often each action has ended in which way.
     outcomes: dict[str, dict[str, int]] = dataclasses.field(default_factory=dict)

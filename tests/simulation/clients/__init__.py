@@ -1,1 +1,1 @@
-"""Small clients that cost little CPU and take no real time, so that a seed replays them."""
+"""Small clients that cost little CPU and do not depend on real time, so that a seed replays them."""

@@ -10,14 +10,14 @@ from tests.simulation.site import Site
 
 Json = dict[str, Any]
 SEVERITIES = ("OK", "WARNING", "CRITICAL")
-# It probes in several rounds of 2 s.
+# `ozone admin status` probes the daemons in several rounds of 2 s.
 STATUS_SECONDS_MAX = 30
-# An observer does not wait for the end of an outage.
+# Queries time out soon, because an observer must not wait for the end of an outage.
 QUERY_SECONDS_MAX = 5
 
 
 def status(site: Site) -> Json:
-    """It has to work whatever is down."""
+    """The report of `ozone admin status`. The command must give one no matter which daemons are down."""
     done = site.admin.attempt("admin", "status", "--json", seconds=STATUS_SECONDS_MAX)
     if not done.stdout:
         raise Violation("truth: status gives no report", f"exit code {done.returncode}: {done.stderr}")
@@ -45,12 +45,12 @@ def query(site: Site, *words: object) -> Any:
 
 
 def open_keys(site: Site, bucket: str) -> list[Json]:
-    """Without the path of a bucket, the command lists only those of buckets with directories."""
+    """The open keys of a bucket. The command needs the bucket's path, because without one it lists only buckets with directories."""
     return list(site.admin.query("om", "list-open-files", "--json", "--prefix", bucket)["openKeys"])
 
 
 def feature_level(site: Site, om: str) -> int | None:
-    """That at which an OM writes, or `None` if it does not lead."""
+    """The feature level at which an OM writes log entries, or `None` if the OM is not the leader."""
     request = urllib.request.Request(f"http://{site.http_address(om)}/jmx?qry=Hadoop:name=OzoneManagerInfo,*")
     if site.key_file.exists():
         request.add_header(*site.admin.run("keys", "header").strip().split(": ", 1))

@@ -1,4 +1,4 @@
-"""What the file system clients have in common. Each call is one judged request, and paths are `/VOLUME/BUCKET/...`."""
+"""What the file system clients have in common. The oracle judges each call as one request, and paths are `/VOLUME/BUCKET/...`."""
 
 import contextlib
 import re
@@ -9,14 +9,14 @@ from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX, Limit
 from tests.simulation.outcomes import Failed
 from tests.simulation.run import Run
 
-# The entries of a directory with their lengths, or `None` for a directory. A file lists itself without a name.
+# The entries of a directory, each with its length, or with `None` if it is a directory. The listing of a file has one entry, named "".
 Listing = dict[str, int | None]
-# These refusals have no class of their own.
+# These refusals have no exception class of their own, so only their messages identify them.
 INVALID_RENAME = re.compile("[Rr]ename destination|must both be directories|the parent is a file")
 
 
 class Refused(Exception):
-    """The cluster has rejected a call, which has had no effect."""
+    """The cluster has rejected a call, so the call has had no effect."""
 
     def __init__(self, kind: str, message: str = "") -> None:
         super().__init__(f"{kind}: {message}")
@@ -24,7 +24,7 @@ class Refused(Exception):
 
 
 class Writer(Protocol):
-    """An open file. The caller judges its calls, because only it knows whether the writer should still have its lease."""
+    """A file that is open for writing. The caller judges the calls, because only the caller knows whether the lease should still be valid."""
 
     def hsync(self, data: bytes) -> None: ...
 
@@ -34,7 +34,7 @@ class Writer(Protocol):
 
 
 class Reader(Protocol):
-    """An open file, which keeps the locations of its blocks. The caller judges its calls."""
+    """A file that is open for reading, and caches the locations of its blocks. The caller judges the calls."""
 
     length: int
 
@@ -42,20 +42,20 @@ class Reader(Protocol):
 
 
 def require(has_succeeded: object) -> None:
-    """Hadoop's `rename` and `delete` report most refusals as `false`."""
+    """Turns a false result into `Refused`, because Hadoop's `rename` and `delete` report most refusals as `false`."""
     if not has_succeeded:
         raise Refused("false")
 
 
 def java_error(class_name: str, message: str) -> Exception:
-    """A plain `IOException` leaves the outcome open."""
+    """Converts a Java exception. A plain `IOException` becomes `Failed`, because the call may or may not have taken effect."""
     kind = class_name.rpartition(".")[2].removesuffix("Exception")
     return Failed(message) if kind in ("IO", "RpcServer") and not INVALID_RENAME.search(message) else Refused(kind, message)
 
 
 @contextlib.contextmanager
 def logged_request(run: Run, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[None]:
-    """A refusal has the same time limit as a success."""
+    """Judges and logs the block as one request. A refusal has the same time limit as a success."""
     refusal = None
     with run.request(what, seconds):
         try:

@@ -11,7 +11,7 @@ from tests.simulation.run import Run
 
 PORT = 10809
 RECONNECT_SECONDS = 1
-# A server waits so long for the one that had the disk before.
+# An NBD server waits this long for the server that had the block volume before.
 HANDOVER_SECONDS = 5
 
 
@@ -38,7 +38,7 @@ class Guest:
                         error, read = (self.client or self._connect()).request(command, offset, length, data, flags)
                     except OSError as broken:
                         if self.used and self.run.latency.is_outage(self.used):
-                            # It may have broken while it was idle.
+                            # The connection may have broken in an outage while it was idle, which is no failure of this request.
                             self.close()
                             continue
                         raise Failed(repr(broken)) from None
@@ -54,7 +54,7 @@ class Guest:
             return read
 
     def _limit(self, is_write: bool) -> Limit:
-        """An overwrite may first wait for a round of compaction, which writes too."""
+        """The time limit of a request. A write gets longer, because it may first wait for a round of compaction, which writes too."""
         seconds = UNDISTURBED_SECONDS_MAX + (0 if self.client else HANDOVER_SECONDS)
         return self.run.latency.after_another_write(seconds) if is_write else seconds
 

@@ -34,7 +34,7 @@ class ObjectStore(S3):
     def send(
         self, method: str, path: str, document: str, headers: Mapping[str, str] | None = None, refusals: Collection[int] = (), copied_bytes: int = 0
     ) -> Response:
-        """Copies, completions and batches can fail after the status 200."""
+        """Sends a request and checks the body of the response too, because copies, completions and batches can fail after the status 200."""
         digest = {"content-md5": base64.b64encode(hashlib.md5(document.encode()).digest()).decode()} if document else {}
         with self.run.request(f"{method} {path}", writes=self.blocks_of(copied_bytes)):
             response = self.call(method, path, document.encode(), {**digest, **(headers or {})}, refusals, copied_bytes=copied_bytes)
@@ -43,7 +43,7 @@ class ObjectStore(S3):
         return response
 
     def pages(self, bucket: str, query: dict[str, object], markers: Mapping[str, str]) -> Iterator[Element]:
-        """The elements of all pages. `markers` names the element from which each parameter of the next page comes."""
+        """The elements of all pages of a listing. `markers` maps each parameter for the next page to the element that has its value."""
         while True:
             page = parse(self.call("GET", f"/{bucket}?{urllib.parse.urlencode(query)}").body)
             yield from page
@@ -52,7 +52,7 @@ class ObjectStore(S3):
             query = query | {parameter: text(page, element) for parameter, element in markers.items()}
 
     def sizes(self, bucket: str, prefix: str = "", page_size: int = 1000, by_directory: bool = False) -> dict[str, int]:
-        """Of the objects, without the markers of directories."""
+        """The size of each object by its key. Directory markers are left out."""
         query = {"list-type": 2, "prefix": prefix, "max-keys": page_size, **({"delimiter": "/"} if by_directory else {})}
         elements = list(self.pages(bucket, query, {"continuation-token": "NextContinuationToken"}))
         objects = [(text(it, "Key"), int(text(it, "Size"))) for it in elements if it.tag == "Contents"]
@@ -70,7 +70,7 @@ class ObjectStore(S3):
         return [it for it in elements if it.tag in ("Version", "DeleteMarker")]
 
     def uploads(self, bucket: str) -> list[str]:
-        """The path and query of each."""
+        """The path and query of each incomplete multipart upload in the bucket."""
         elements = self.pages(bucket, {"uploads": ""}, {"key-marker": "NextKeyMarker", "upload-id-marker": "NextUploadIdMarker"})
         return [f"/{bucket}/{text(it, 'Key')}?uploadId={text(it, 'UploadId')}" for it in elements if it.tag == "Upload"]
 
@@ -92,7 +92,7 @@ class ObjectStore(S3):
 
     @contextlib.contextmanager
     def transfer(self, method: str, path: str, body: bytes, seconds: float) -> Iterator[http.client.HTTPConnection]:
-        """Sends only the headers, of a request in which the client pauses for `seconds`."""
+        """Sends the headers of a request, and yields the connection for the rest. The caller may pause for `seconds` in total."""
         site, what = self.run.site, f"slow {method} {path} with {len(body)} bytes"
         headers = sigv4.signed_headers(self.address, method, path, *site.s3_credentials, body, {"content-length": str(len(body))})
         connection = self.connection()
@@ -105,7 +105,7 @@ class ObjectStore(S3):
                 raise Failed(f"{what}: {error!r}") from None
 
     def put_slowly(self, path: str, body: bytes, seconds: float, pieces: int = PIECES) -> None:
-        """With fewer pieces, the client gives up."""
+        """Spreads the body over `seconds`. If `pieces` is less than `PIECES`, the client disconnects before the body is complete."""
         with self.transfer("PUT", path, body, seconds) as connection:
             for piece in range(pieces):
                 time.sleep(seconds / PIECES)

@@ -12,7 +12,7 @@ from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.run import Run
 
-# The kinds of errors that leave the outcome open.
+# After an error of these kinds, the call may or may not have taken effect.
 FAILURES = ("Other", "NotConnected")
 
 

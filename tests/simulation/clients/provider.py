@@ -25,7 +25,7 @@ def key_set() -> str:
 
 @functools.cache
 def token(more: str = "{}") -> str:
-    """`more` has further claims, as JSON."""
+    """A signed token. `more` is a JSON object with further claims."""
     claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": SUBJECT, "exp": int(time.time()) + 86_400} | json.loads(more)
     signed = ".".join(_encode(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "only"}, claims))
     padded = b"\0\1" + (b"\0" + SHA256_DIGEST_INFO + hashlib.sha256(signed.encode()).digest()).rjust(KEY_BYTES - 2, b"\xff")

@@ -10,7 +10,7 @@ from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.run import Run
 
-# That of botocore.
+# This is the default timeout of botocore.
 TIMEOUT_SECONDS = 60
 
 
@@ -18,13 +18,13 @@ class Response(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
     body: bytes
-    # When the request has begun, for `History.check`.
+    # When the request began, which `History.check` needs.
     began: float
 
 
 class S3:
     def __init__(self, run: Run, credentials: tuple[str, str] | None = None, address: str = "") -> None:
-        """By default it acts as the administrator, through the first gateway."""
+        """By default the client acts as the administrator, through the first gateway."""
         self.run, self.credentials, self.address = run, credentials, address or run.site.s3_address
 
     def sign(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Mapping[str, str]:
@@ -34,7 +34,7 @@ class S3:
         return http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
 
     def blocks_of(self, size: int) -> int:
-        """Each is a write of its own. Only the feature `small-blocks` makes them shorter than an object, with 1 MB."""
+        """The number of blocks of an object, each of which is a separate write. It exceeds 1 only with the 1 MB blocks of `small-blocks`."""
         return max(math.ceil(size / (1 << 20)), 1) if "small-blocks" in self.run.features else 1
 
     def call(
@@ -47,7 +47,7 @@ class S3:
         seconds: float = UNDISTURBED_SECONDS_MAX,
         copied_bytes: int = 0,
     ) -> Response:
-        """A status from 500 on is `Failed`, and one from 400 on is a `Violation` unless it is among `refusals`."""
+        """Sends a request. A status of 5xx raises `Failed`, and one of 4xx raises `Violation` unless it is among `refusals`."""
         what, signed = f"{method} {path}", self.sign(method, path, body, headers or {})
         connection = self.connection()
         with self.run.request(what, seconds, self.blocks_of(copied_bytes or len(body))) as began:

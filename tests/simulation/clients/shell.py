@@ -12,14 +12,14 @@ from tests.simulation.run import Run
 
 
 class Answer(NamedTuple):
-    # Empty if the command has succeeded.
+    # The expected refusal that the error contains, or "" if the command has succeeded.
     refusal: str
     output: bytes
     began: float
 
 
 def shell(run: Run, *words: object, refusals: Collection[str] = (), seconds: float = UNDISTURBED_SECONDS_MAX, input: bytes = b"") -> Answer:
-    """An error that contains none of `refusals` is `Failed`."""
+    """Runs an `ozone` command as one request. An error that contains none of `refusals` raises `Failed`."""
     what = " ".join(map(str, ["ozone", *words]))
     with run.request(what, seconds) as began:
         done = run.site.command(*words, input=input)

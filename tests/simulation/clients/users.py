@@ -38,7 +38,7 @@ def command(run: Run, user: str | None, *words: object, input: bytes = b"", refu
 
 
 class SteppedCommand(contextlib.AbstractContextManager["SteppedCommand"]):
-    """A command that is stopped between its requests. It is killed unless it has finished at the end of the block."""
+    """A command that can be stopped between its requests. If it has not finished at the end of the `with` block, it is killed."""
 
     def __init__(self, run: Run, user: str | None, *words: object) -> None:
         self.run, self.what = run, f"{user or 'the administrator'}: ozone {' '.join(map(str, words))}"
@@ -47,14 +47,14 @@ class SteppedCommand(contextlib.AbstractContextManager["SteppedCommand"]):
         self.child = subprocess.Popen(line, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
     def advance(self, sends: int) -> bool:
-        """Returns whether it has been stopped before its end."""
+        """Lets the command run until its `sends`th next send, and stops it there. Returns False if it has not got that far."""
         self.child.send_signal(signal.SIGCONT)
         return self.child.poll() is None and control.stop_at(self.child.pid, "send", sends, timeout=1)
 
     def finish(self) -> None:
         self.child.send_signal(signal.SIGCONT)
         _, errors = self.child.communicate(timeout=COMMAND_SECONDS_MAX)
-        # A fault prolongs the stops, so that the command's own timeouts can pass.
+        # After a fault the latency is not judged, because the fault prolongs the stops until the command's own timeouts can expire.
         with contextlib.nullcontext() if self.run.latency.since(self.began) else logged_request(self.run, self.what):
             if self.child.returncode:
                 raise error_of(errors)
@@ -65,7 +65,7 @@ class SteppedCommand(contextlib.AbstractContextManager["SteppedCommand"]):
 
 
 def printed_key(output: bytes) -> tuple[str, str]:
-    """From the `export` lines of a command."""
+    """The access key and the secret in the `export` lines that a command has printed."""
     key, secret = re.findall(r"AWS_(?:ACCESS_KEY_ID|SECRET_ACCESS_KEY)='?([^'\s]+)", output.decode())
     return key, secret
 
@@ -76,7 +76,7 @@ class Anonymous(S3):
 
 
 class Session(S3):
-    """Temporary credentials."""
+    """An S3 client with temporary credentials."""
 
     def __init__(self, run: Run, credentials: tuple[str, str], token: str) -> None:
         super().__init__(run, credentials, run.site.s3_addresses[-1])
@@ -87,7 +87,7 @@ class Session(S3):
 
 
 def presign(signer: S3, path: str, seconds: int) -> str:
-    """The path and query of a GET."""
+    """The path and query of a presigned GET that is valid for `seconds`."""
     access_key, secret = signer.credentials or signer.run.site.s3_credentials
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     scope = f"{now[:8]}/{sigv4.REGION}/s3/aws4_request"

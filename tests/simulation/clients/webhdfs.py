@@ -11,18 +11,18 @@ from tests.simulation.outcomes import Failed
 from tests.simulation.run import Run
 from tests.simulation.site import PORTS
 
-# That of Hadoop's client.
+# This is the default timeout of Hadoop's client.
 TIMEOUT_SECONDS = 60
 
 
 class WebHdfs:
     def __init__(self, run: Run, user: str = "root", token: str | None = None) -> None:
-        """A delegation token replaces the user."""
+        """If `token` is given, the client authenticates with that delegation token instead of the user name."""
         self.run = run
         self.identity = {"delegation": token} if token else {"user.name": user}
 
     def call(self, method: str, path: str, operation: str, body: bytes = b"", **parameters: object) -> bytes:
-        """Raises `Refused`, whose kind is that of the Java exception, such as `AccessControl` or `FileNotFound`."""
+        """Sends a request. A refusal raises `Refused`, whose kind names the Java exception, such as `AccessControl` or `FileNotFound`."""
         texts = {name: str(value).lower() if isinstance(value, bool) else value for name, value in parameters.items()}
         url = f"/webhdfs/v1{urllib.parse.quote(path)}?{urllib.parse.urlencode({'op': operation, **texts, **self.identity}, safe='/,')}"
         connection = http.client.HTTPConnection(self.run.site.gateway_host, PORTS["httpfs"], timeout=TIMEOUT_SECONDS)

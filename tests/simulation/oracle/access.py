@@ -1,7 +1,7 @@
-"""Access grows only through an action that declares it, and nobody loses it unasked.
+"""Access grows only through an action that declares it, and no user loses access unless an action declares that too.
 
-The oracle compares who has read what before and after an action. It follows content to whatever name it gets. Each content has a length
-of its own, so a listing identifies it.
+The oracle compares who can read what before and after an action. It follows content to whatever name it gets. Each content has a length of its
+own, so a listing identifies it.
 """
 
 import re
@@ -19,7 +19,7 @@ SNAPSHOTS, TRASH = ".snapshot", ".Trash"
 
 
 class Permission(NamedTuple):
-    """What a listing shows."""
+    """The permissions of an entry, as a listing shows them."""
 
     owner: str
     group: str = ""
@@ -28,13 +28,13 @@ class Permission(NamedTuple):
 
 
 class Entry(NamedTuple):
-    # `None` for a directory.
+    # The length that identifies the content, or `None` for a directory.
     content: int | None
     permission: Permission
     readers: frozenset[str] = frozenset()
 
 
-# By the path in a bucket, including its snapshots and its trash.
+# The entries of a bucket by their paths, including those of its snapshots and its trash.
 View = dict[str, Entry]
 
 
@@ -48,27 +48,27 @@ def contents(view: View, *roots: str) -> set[int]:
 
 @dataclass(frozen=True)
 class Change:
-    """What the manual lets an action do. That of a user who lacks the permission declares nothing."""
+    """What the manual lets an action change. If the user lacks the permission for the action, the `Change` is empty."""
 
-    # Files may come, go, and lose readers only here.
+    # Files may appear, disappear or lose readers only below these paths.
     paths: Collection[str] = ()
-    # There, these contents may gain these readers.
+    # Below `paths`, the contents in `publishes` may gain the readers in `to`.
     publishes: Container[int] = ()
     to: Set[str] = EVERYBODY
-    # Otherwise content takes its owner, group and mode along.
+    # Whether the action may set owners, groups and modes. If not, content keeps them wherever it goes.
     sets_permission: bool = False
-    # New content, or the same again, which gets exactly the access of the file that it replaces.
+    # The content that each of these paths may get, new or the same again. It must have exactly the access of the file that it replaces.
     replaces: Mapping[str, int] = field(default_factory=dict)
-    # If the action succeeds, these users read nothing below these paths.
+    # If the action succeeds, these users can read nothing below these paths.
     denies: Mapping[str, Set[str]] = field(default_factory=dict)
-    # For how long a gateway may act as before.
+    # For how long a gateway may still answer from its cache, as if the action had not happened.
     cache_seconds: float = 0
 
 
 class Access:
     def __init__(self) -> None:
         self.view: View = {}
-        # Where each content was when it was last seen.
+        # The entries that had each content when it was last seen.
         self._copies: dict[int, list[Entry]] = {}
 
     def accept(self, view: View) -> None:
@@ -77,7 +77,7 @@ class Access:
             self._copies[content] = [entry for entry in view.values() if entry.content == content]
 
     def gains(self, view: View, change: Change) -> Iterator[Violation]:
-        """This also holds in the middle of the action."""
+        """Yields a violation for each undeclared gain of readers. Unlike `losses`, this check is also valid in the middle of an action."""
         for path, entry in view.items():
             is_published = entry.content is not None and entry.content in change.publishes and is_within(path, *change.paths)
             former = [it.readers for it in self._origins(path, entry, change)]
@@ -99,7 +99,7 @@ class Access:
                 yield Violation("access: an owner or a mode changes unasked", f"{path} had {former[0]}, and has {entry.permission}")
 
     def _origins(self, path: str, entry: Entry, change: Change) -> list[Entry]:
-        """The entries from which this one can have its access."""
+        """The earlier entries from which this entry may have inherited its access."""
         before = self.view.get(path)
         if before and not is_within(path, *change.paths) and entry.content in (before.content, change.replaces.get(path, before.content)):
             return [before]
@@ -107,7 +107,9 @@ class Access:
 
 
 def false_announcements(printed: str, bucket: str, without: View, within: View) -> Iterator[Violation]:
-    """Compares the dry run of the single account with the views in both modes. Its lines name one object, and count the others."""
+    """Compares what the dry run for the single account has printed with the views `without` and `within` that mode.
+
+    Each line of the dry run names one object, and counts the others."""
     lines = re.findall(rf"^(.+) would \w+ s3:GetObject(?:, \S+)* on {bucket}/(\S+)(?: and (\d+) more)?$", printed, re.MULTILINE)
     paths = sorted(path for path in without.keys() & within.keys() if not is_within(path, SNAPSHOTS))
     for user in sorted(EVERYBODY):

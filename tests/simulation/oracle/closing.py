@@ -1,4 +1,4 @@
-"""Whatever begins to close finishes in the times of docs/reference/timeouts.md, also across failovers and lost requests."""
+"""A container or a pipeline that begins to close finishes in the times of docs/reference/timeouts.md, despite failovers and lost requests."""
 
 import collections
 import re
@@ -13,7 +13,7 @@ from tests.simulation.run import Run
 from tests.simulation.site import Site
 
 GRACE, GRACE_SECONDS = "ozone.scm.close.container.wait.duration", 150
-# ozone.scm.pipeline.destroy.timeout.
+# This is the default of ozone.scm.pipeline.destroy.timeout.
 DESTROY_SECONDS = 66
 # A new leader waits for 45 s, its service runs within 5, and a heartbeat fetches the command within 30.
 COMMAND_SECONDS = 80
@@ -32,9 +32,9 @@ def grace_seconds(site: Site) -> int:
 class Closings:
     def __init__(self, run: Run) -> None:
         self.run, self.site = run, run.site
-        # When each was first seen in its state, by the rule that limits that state.
+        # When each container or pipeline was first seen in its state, by the rule that limits the time in that state.
         self.seen: dict[str, dict[str, float]] = collections.defaultdict(dict)
-        # The datanode that has logged its failure in a pipeline. A restart repairs it.
+        # For each pipeline, the datanode process that has logged a failure in it. A restart of that process repairs the member.
         self.failed_members: dict[str, Process] = {}
         self.log_positions: dict[Process, int] = {}
 
@@ -45,7 +45,7 @@ class Closings:
         pipelines = query(self.site, "admin", "pipeline", "list", "--json", "--type", "RATIS")
         if containers is None or pipelines is None:
             return
-        # One that was never written has no replica to close, and SCM gives it up much later.
+        # A container that was never written is exempt, because it has no replica to close and SCM abandons it much later.
         written = [str(it["containerID"]) for it in containers if it["numberOfKeys"] or it["usedBytes"]]
         states = {it["id"]["id"]: it["pipelineState"] for it in pipelines}
         failed = [id for id, member in self.failed_members.items() if states.get(id) == "OPEN" and member in self.site.processes.values()]
@@ -54,7 +54,9 @@ class Closings:
         self.limit(STAYS_OPEN, failed, asked, 0)
 
     def limit(self, rule: str, ids: Iterable[str], asked: float, seconds: float, repeat_seconds: float = 0) -> None:
-        """A disturbance delays the last step, but does not restart the wait of `seconds`."""
+        """Raises a violation of `rule` if one of `ids` has been in its state for too long.
+
+        A disturbance delays the last step of the closing, but does not restart the wait of `seconds`."""
         self.seen[rule] = {id: self.seen[rule].get(id, time.monotonic()) for id in ids}
         for id, since in self.seen[rule].items():
             met, due = [it for it in self.run.latency.since(since) if it.stall or it.machines], since + seconds

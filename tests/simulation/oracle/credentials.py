@@ -1,4 +1,4 @@
-"""A credential works exactly while everything holds from which it was derived."""
+"""A credential works exactly as long as all the facts from which it was derived still hold."""
 
 import collections
 import contextlib
@@ -12,11 +12,11 @@ from tests.simulation.clients.file_system import Refused
 from tests.simulation.oracle.history import History, Write
 from tests.simulation.outcomes import Inapplicable, Violation
 
-# A fact, such as `the secret of dana`, is `ABSENT`, `PRESENT`, or has a number that is new each time.
+# The value of a fact, such as `the secret of dana`, is `ABSENT`, `PRESENT`, or a number that is new after each change.
 ABSENT, PRESENT = 0, 1
-# The value that each fact needs. There are several if it was uncertain when the credential was issued.
+# The value that a credential needs of each fact. A fact has several if its value was uncertain when the credential was issued.
 Conditions = Mapping[str, frozenset[int]]
-# SigV4 tolerates this much.
+# SigV4 tolerates this much clock skew.
 SKEW_SECONDS_MAX = 900
 
 
@@ -58,7 +58,7 @@ class Ledger:
 
     @contextlib.contextmanager
     def setting(self, values: Mapping[str, int]) -> Iterator[dict[str, frozenset[int]]]:
-        """Yields the condition that they keep these values. A refused request is `Inapplicable`."""
+        """Records that the block sets these facts, and yields the conditions that they keep the new values. A refusal becomes `Inapplicable`."""
         with contextlib.ExitStack() as stack:
             writes = [stack.enter_context(self._facts[fact].writing(value)) for fact, value in values.items()]
             try:

@@ -58,5 +58,5 @@ def check_replicas(run: Run) -> None:
 
 
 def check_space(run: Run) -> None:
-    """After everything has been deleted."""
+    """Checks that the space returns. Call this after everything has been deleted."""
     space.check(run)

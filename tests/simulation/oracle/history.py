@@ -16,18 +16,19 @@ T = TypeVar("T")
 class Write(Generic[T]):
     value: T
     began: float
-    # When it was acknowledged or first read. A failed write can take effect at any later time.
+    # When the write was acknowledged or first read. A failed write has no end, because it can take effect at any later time.
     ended: float = math.inf
-    # A read that begins then or later must not return it. No virtual time passes between a response and the next request.
+    # A read that begins at this time or later must not return the value. The time itself counts, because no virtual time passes between a response
+    # and the next request.
     replaced: float = math.inf
 
     def reject(self) -> None:
-        """The cluster has refused it, so it has had no effect."""
+        """Records that the cluster has refused the write, so that no read may return its value."""
         self.replaced = -math.inf
 
 
 class History(Generic[T]):
-    """A register with concurrent readers and writers. Give each write another value."""
+    """A register with concurrent readers and writers. Give each write a distinct value, so that a read identifies the write."""
 
     def __init__(self, name: str, initial: T) -> None:
         self.name = name
@@ -36,7 +37,7 @@ class History(Generic[T]):
 
     @contextlib.contextmanager
     def writing(self, value: T) -> Iterator[Write[T]]:
-        """The write is acknowledged unless the block raises or rejects it."""
+        """Records a write that the block performs. It counts as acknowledged unless the block raises or rejects it."""
         write = Write(value, time.monotonic())
         self.writes.append(write)
         yield write
@@ -44,11 +45,11 @@ class History(Generic[T]):
             self._settle([write], write.began)
 
     def possible(self, began: float) -> list[T]:
-        """What a read may return that has begun then, and ends now."""
+        """The values that a read may return if it began at `began` and ends now."""
         return [write.value for write in self.writes if write.replaced > began]
 
     def check(self, began: float, value: T) -> None:
-        """Call this when a read ends."""
+        """Checks the result of a read. Call this as soon as the read ends."""
         sources = [write for write in self.writes if write.replaced > began and write.value == value]
         if not sources:
             is_known = any(write.value == value for write in self.writes)
@@ -65,7 +66,7 @@ class History(Generic[T]):
                 write.replaced = math.inf
 
     def _settle(self, current: list[Write[T]], began: float) -> None:
-        """One of `current` was the value at some moment since `began`."""
+        """Records that one of `current` was the value at some moment since `began`, so the writes that had ended before are replaced."""
         now = time.monotonic()
         for write in self.writes:
             if write.ended <= began and not any(write is it for it in current):

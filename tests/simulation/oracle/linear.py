@@ -14,7 +14,7 @@ from tests.simulation.clients.file_system import Refused
 from tests.simulation.oracle.tree import Tree
 from tests.simulation.outcomes import Failed, Violation
 
-# A function of `tree`, and its arguments.
+# A step is a function of the module `tree`, followed by its arguments.
 Step = tuple[Any, ...]
 REFUSED = "a refusal"
 
@@ -23,13 +23,13 @@ REFUSED = "a refusal"
 class Call:
     steps: Sequence[Step]
     is_read: bool
-    # From this step on it may be refused, because its open file or its bucket may be gone.
+    # From this step on the call may be refused, because its open file or its bucket may be gone.
     fragile_from: int
 
 
 class World(NamedTuple):
     tree: frozenset[tuple[str, bytes | None]]
-    # The calls in progress that have taken steps: how many, and the result of the last.
+    # Each call in progress that has taken steps, with the number of those steps and the result of the last.
     progress: frozenset[tuple[Call, int, object]]
 
     def keeping(self, calls: list[Call]) -> "World":
@@ -66,12 +66,12 @@ class Linearizer:
         self.worlds = {World(frozenset(), frozenset())}
         # A change that has failed stays here, because it can take effect at any later time.
         self.pending: list[Call] = []
-        # The worlds that may have existed until each call has ended.
+        # For each call that has ended, the time of its end and the worlds that may have existed until then. `roll_back` returns to them.
         self.past: list[tuple[float, set[World]]] = []
 
     def guess(self) -> Tree:
-        """One of the possible trees, from which to choose arguments. It is the only one if no call is pending and none was lost."""
-        # The order of the set depends on memory addresses, so it must not break ties: a replay would differ.
+        """One of the possible trees, from which to choose arguments. There is only one if no call is pending and no restore has lost one."""
+        # The order of the set depends on memory addresses. If it broke ties, a replay would differ.
         trees = (sorted(world.tree) for world in self.worlds)
         return dict(max(trees, key=lambda tree: (len(tree), [(path, content is None, content or b"") for path, content in tree])))
 
@@ -94,7 +94,7 @@ class Linearizer:
         return result
 
     def roll_back(self, since: float) -> None:
-        # A read in progress may have its result from either history.
+        # Reads in progress are no longer checked, because their results may come from before or after the restore.
         self.pending = [call for call in self.pending if not call.is_read]
         for call in self.pending:
             call.fragile_from = 0

@@ -1,4 +1,4 @@
-"""What an object may contain. Each upload has another size, which determines its bytes, so even a listing shows which one a key has."""
+"""What an object may contain. Each upload has a distinct size, which determines its bytes, so even a listing shows which upload a key has."""
 
 import contextlib
 import functools
@@ -11,9 +11,9 @@ from tests.simulation.oracle.history import History, Write
 from tests.simulation.outcomes import Violation
 
 MB = 1 << 20
-# Around the limits of a small block, a cell, a stripe and a chunk.
+# The sizes of objects, with their weights. They lie around the limits of a small block, a cell, a stripe and a chunk.
 SIZE_WEIGHTS = {0: 3, 100: 15, 10_000: 25, 65_535: 15, 150_000: 25, 600_000: 7, MB: 5, 3 * MB: 2, 4 * MB: 2, 9 * MB: 0.5}
-# A prime, so that no two chunks or cells are equal.
+# The pattern repeats after a prime number of bytes, so that no two chunks or cells are equal.
 PATTERN_BYTES = 1_000_003
 
 
@@ -63,7 +63,7 @@ class Key(History[int | None]):
     def __init__(self, bucket: str, key: str) -> None:
         super().__init__(f"/{bucket}/{key}", None)
         self.bucket, self.key = bucket, key
-        # The copies that may still read this key.
+        # Each copy that may still read this key has a callback here, which learns of every new size.
         self._copies: list[Callable[[int | None], None]] = []
 
     def _announce(self, size: int | None) -> None:
@@ -77,13 +77,13 @@ class Key(History[int | None]):
             yield write
 
     def roll_back(self, since: float) -> None:
-        """A copy that waits through the restore reads its source in the new history."""
+        """Also offers the restored sizes to the pending copies, because a copy that waits through the restore reads its source afterwards."""
         super().roll_back(since)
         for size in self.possible(time.monotonic()):
             self._announce(size)
 
     def copy_from(self, source: "Key", request: Callable[[], bool]) -> bool:
-        """`request` returns whether it has copied. It may take any object that the source has meanwhile."""
+        """Records a copy, which may get any object that the source has while it runs. `request` performs it and returns whether it has copied."""
         began = time.monotonic()
         writes: list[Write[int | None]] = []
 
@@ -114,6 +114,6 @@ class Key(History[int | None]):
             check_content(self.name, len(data), data)
 
     def check_other_than(self, began: float, size: int | None) -> None:
-        """A request was refused because the key does not have this size. A retry must not be refused for its own effect."""
+        """Checks a request that was refused because the key does not have this size. A retry must not be refused because of its own effect."""
         if set(self.possible(began)) == {size}:
             raise Violation("bytes: a condition that holds is refused", f"{self.name} has been {size} throughout")

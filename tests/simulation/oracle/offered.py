@@ -1,4 +1,6 @@
-"""The times that `ozone admin status` offers for a restore. One leaves only by expiry, by consent, or by a loss that `status` reports."""
+"""The times that `ozone admin status` offers for a restore.
+
+A time may stop being offered only if it expires, if the operator gives it up, or if `status` reports its loss."""
 
 import dataclasses
 
@@ -6,17 +8,17 @@ from tests.simulation.clients.admin import Json
 from tests.simulation.oracle.restored import State
 from tests.simulation.outcomes import Violation
 
-# A span is rounded to whole seconds, and clocks differ a little.
+# The margin is needed because a span is rounded to whole seconds, and clocks differ a little.
 MARGIN_SECONDS = 3
 
 
 @dataclasses.dataclass
 class Moment:
-    # In seconds since 1970, and by `time.monotonic()`.
+    # `time` is in seconds since 1970, and `monotonic` is the same moment by `time.monotonic()`.
     time: float
     monotonic: float
     keys: State
-    # The retention time that was set then, and the shortest since.
+    # The retention time that was in force at the moment, and the shortest one that has been set since.
     retention: float
     shortest: float
 
@@ -30,7 +32,7 @@ class Offers:
         return [it for it in self.moments if any(first <= it.time <= last for first, last in spans)]
 
     def check(self, report: Json, now: float) -> None:
-        """A report with a problem may offer less, but the next without one must offer everything again."""
+        """Checks that no moment is missing. A report with a problem may offer fewer, but the next one without a problem must offer all again."""
         offered = self.among(report)
         for it in self.moments:
             if it not in offered and not report["problems"] and now + MARGIN_SECONDS < it.time + it.retention:
@@ -42,7 +44,7 @@ class Offers:
             it.shortest = min(it.shortest, seconds)
 
     def give_up(self, before: float) -> None:
-        """Those that are still offered must still have their bytes."""
+        """Lets the moments before `before` disappear. Those that `status` still offers must still be restorable with all their bytes."""
         for it in self.moments:
             it.retention = 0 if it.time < before + MARGIN_SECONDS else it.retention
 

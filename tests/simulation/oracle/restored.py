@@ -1,4 +1,4 @@
-"""Keys that change only between procedures, so that a restore must bring back exactly those of its moment."""
+"""Keys that change only between procedures, so that a restore must bring back exactly the keys that existed at the restored moment."""
 
 import itertools
 import json
@@ -13,7 +13,7 @@ VOLUME, BUCKET, SHARED = "/restores", "/restores/keys", "/restores/shared"
 NAMES = [f"key{number}" for number in range(4)]
 SNAPSHOTS = ".snapshot/"
 READ_SECONDS_MAX = 20
-# The content of each key by its name, also of those in the snapshot.
+# The content of each key by its name, including the keys in the snapshot.
 State = dict[str, bytes]
 
 
@@ -67,13 +67,13 @@ class Witnesses:
         return {key["name"] for key in json.loads(self.run.ozone("sh", "key", "list", bucket_at(om)))}
 
     def check_readable(self, when: str, om: str) -> None:
-        """For a state whose moment is unknown."""
+        """Checks only that every listed key can be read. This is for a restore whose moment is unknown, so that no content can be expected."""
         for name in sorted(self.listed(om)):
             if isinstance(found := self.read(name, om), str):
                 raise Violation("bytes: a restore lacks promised data", f"{when}: {name}: {found}")
 
     def check(self, when: str, state: State, doubtful: Collection[str] = (), om: str = "") -> None:
-        """The keys in `doubtful` may have lost their blocks, but must not have other bytes."""
+        """Checks that the bucket has exactly `state`. The keys in `doubtful` may have lost their blocks, but must not have other bytes."""
         if (listed := self.listed(om)) != state.keys() & NAMES:
             raise Violation("bytes: a restore has other keys", f"{when}: {sorted(listed)} instead of {sorted(state)}")
         for name, content in state.items():
@@ -82,7 +82,7 @@ class Witnesses:
 
 
 class Grants:
-    """Rights that exist at a moment. A restore to that moment keeps each, unless it was revoked since."""
+    """ACL entries that exist at a moment. A restore to that moment keeps each entry, unless it has been revoked since."""
 
     def __init__(self, run: Run) -> None:
         self.run, self.numbers = run, itertools.count()
@@ -90,7 +90,7 @@ class Grants:
         run.ozone("sh", "bucket", "create", SHARED)
 
     def grant(self) -> None:
-        """On a new empty key."""
+        """Creates an empty key, and lets the users `kept` and `revoked` read it."""
         self.path, self.is_revoked = f"{SHARED}/key{next(self.numbers)}", False
         self.run.ozone("fs", "-touchz", self.path)
         self.run.ozone("sh", "key", "addacl", "-a", "user:kept:r,user:revoked:r", self.path)
@@ -104,7 +104,7 @@ class Grants:
             self.run.ozone("fs", "-touchz", self.path)
         command, acl = choice.choice([("removeacl", "user:revoked:r"), ("addacl", "user:revoked:n"), ("setacl", "user:kept:r")])
         self.run.ozone("sh", "key", command, "-a", acl, path)
-        # A prefix denies nobody until it has an ACL.
+        # A prefix denies nobody until it has an ACL, so its first ACL is a revocation too.
         self.run.ozone("sh", "prefix", "setacl", "-a", "user:kept:r", f"{self.path}-prefix/")
 
     def check(self, when: str) -> None:

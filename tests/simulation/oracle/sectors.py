@@ -13,7 +13,7 @@ SECTOR = 512
 class Overwritten:
     offset: int
     data: bytes
-    # When the write that replaces it has become durable.
+    # When the write that replaced these data became durable.
     flushed: float = math.inf
 
 
@@ -23,7 +23,7 @@ class Sectors:
         self.overwritten: list[Overwritten] = []
 
     def write(self, offset: int, data: bytes) -> Overwritten:
-        """Call this before the request is sent."""
+        """Records a write. Call this before the request is sent, because the write can take effect from then on."""
         start, end = offset & -SECTOR, (offset + len(data) + SECTOR - 1) & -SECTOR
         self.overwritten.append(Overwritten(start, bytes(self.data[start:end])))
         self.data[offset : offset + len(data)] = data
@@ -35,7 +35,7 @@ class Sectors:
             old.flushed = min(old.flushed, now)
 
     def check(self, offset: int, data: bytes, since: float | None = None) -> None:
-        """With `since`, the reader may lack any write that was not durable by then."""
+        """Checks the result of a read. If `since` is given, the result may lack any write that was not durable at that time."""
         if data == self.data[offset : offset + len(data)]:
             return
         earlier = [old for old in self.overwritten if since is not None and old.flushed >= since]

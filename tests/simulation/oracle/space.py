@@ -18,11 +18,11 @@ from tests.simulation.run import Run
 from tests.simulation.site import Site
 
 MB = 1 << 20
-# From the last write on.
+# The space must return within this time after the last write.
 SECONDS_MAX = 600
-# After its start, SCM deletes nothing for so long.
+# After its start, SCM deletes nothing for this long.
 SCM_WAIT_SECONDS = 300
-# Of the keys that the check writes itself. Each gets a block file, which its size identifies.
+# The size of the keys that the check writes itself. Each gets its own block file, which the check recognizes by this size and ignores.
 PROBE_BYTES = 87_654
 POLL_SECONDS = 15
 # With fewer deleted bytes, a container stays open for a day, and a pack with live blocks stays for a week.
@@ -39,7 +39,7 @@ def running_datanodes(site: Site) -> list[str]:
 
 
 def block_bytes(site: Site, name: str, pack_slack: int = 0) -> collections.Counter[int]:
-    """Of each replica on a datanode, by its container."""
+    """The bytes of blocks in each replica on a datanode, by container id."""
     held: collections.Counter[int] = collections.Counter()
     for file in site.data(name).glob("*/hdds/CID-*/**/chunks/*"):
         with contextlib.suppress(FileNotFoundError):
@@ -54,14 +54,14 @@ def has_open_keys(run: Run) -> bool:
         for bucket in json.loads(run.ozone("sh", "bucket", "list", "--all", volume["name"])):
             if not bucket.get("sourceBucket") and open_keys(run.site, f"/{volume['name']}/{bucket['name']}"):
                 return True
-    # Those of deleted buckets.
+    # This finds the open keys of deleted buckets.
     return bool(open_keys(run.site, "/"))
 
 
 def shorten_expiry(run: Run) -> None:
     site = run.site
     converts = any(step.action.endswith(".convert") for step in run.plan.steps) or "erasure-coding" in run.features
-    # The blocks that a merge of appends or a truncate has replaced wait like those of a conversion.
+    # The blocks that a merge of appends or a truncate has replaced are kept for the same grace period as those of a conversion.
     may_replace = "ozone.fs.hsync.enabled" in site.settings or "webhdfs" in run.features
     if run.roll_backs or converts or may_replace or has_open_keys(run):
         with run.disturbance("restart with a short expiry", OUTAGE):
@@ -72,7 +72,7 @@ def shorten_expiry(run: Run) -> None:
 
 
 def close_small_containers(run: Run) -> set[int]:
-    """Returns all containers that have data."""
+    """Closes the containers that would stay open for too long. Returns the ids of all containers that have data."""
     replicas = [block_bytes(run.site, name) for name in running_datanodes(run.site)]
     written = {id for held in replicas for id in held}
     for row in run.site.admin.container_rows(with_archive=True):
@@ -96,7 +96,7 @@ def problem(run: Run, written: set[int]) -> Violation | None:
             return Violation("space: deleted data stay on a disk", f"{name} has {left}, of which {run.kept_bytes} may stay")
         if (used := shutil.disk_usage(site.data(name)).used) > run.kept_bytes + OVERHEAD_BYTES_MAX:
             return Violation("space: a disk stays full", f"{name} uses {used // MB} MB")
-    # A replica that lags or is unhealthy shows when its container closes.
+    # The containers must close, because only then does a lagging or unhealthy replica show.
     if unclosed := {id: states[id] for id in sorted(written) if states.get(id) in ("OPEN", "CLOSING", "QUASI_CLOSED")}:
         return Violation("end: a container does not close", unclosed)
     if (report := site.fsck())["status"] != "HEALTHY":

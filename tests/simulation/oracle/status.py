@@ -6,13 +6,13 @@ import re
 from tests.simulation.clients.admin import Json, problems
 from tests.simulation.outcomes import Violation
 
-# Longer than any failover: writes that wait for so long are failing.
+# This is longer than any failover, so writes that wait this long count as an outage.
 STALL_SECONDS_MAX = 30
-# After an outage, the cluster is well for so long while its clients may still wait to retry.
+# After an outage, clients may wait this long before they retry, although the cluster is already healthy.
 RETRY_SECONDS = 17
-# From the recovery until no daemon has a problem, and until no container has one.
+# After the recovery, the problems of daemons must disappear within the first time, and those of containers within the second.
 CLEAN_SECONDS_MAX, REPAIR_SECONDS_MAX = 180, 1200
-# Longer than a report can be out of date.
+# This is longer than a report can be out of date.
 FLUENT_SECONDS = 20
 SUBJECTS = {
     "om": "Ozone Manager",
@@ -26,12 +26,14 @@ SUBJECTS = {
 
 
 def defects(report: Json) -> list[str]:
-    """The problems, without the reminder to finalize, and without what failed writes leave until their blocks are deleted."""
+    """The problems of a report, except the reminder to finalize and the warning about blocks that failed writes have left behind."""
     return [it for it in problems(report) if not re.search(r"the upgrade is not finalized|^WARNING .* without the blocks of any key", it)]
 
 
 def check_named(report: Json, kind: str, host: str, during: str) -> None:
-    """For a daemon that has been impaired for long enough. Only a leading SCM knows the datanodes, and only OMs know the gateways."""
+    """Checks that the report names a daemon that has been impaired for long enough.
+
+    A datanode or a gateway need not be named if the report does not list it, because only the SCM leader or the OMs know of it."""
     known = (report["storage"] or {}).get("datanodes", []) if kind == "dn" else report.get("gateways", [])
     if kind not in ("om", "scm") and not any(it["host"] == host and it.get("kind", "") in SUBJECTS[kind] for it in known):
         return
@@ -40,7 +42,7 @@ def check_named(report: Json, kind: str, host: str, during: str) -> None:
 
 
 def check_calm(found: list[str], seconds: float, after: str) -> None:
-    """For the problems of a cluster that has been past the recovery time of every disturbance for `seconds`."""
+    """Checks that no problem has outlasted its limit, when the recovery time of every disturbance has been over for `seconds`."""
     for problem in found:
         limit = 0 if problem.startswith("CRITICAL") else REPAIR_SECONDS_MAX if "container" in problem else CLEAN_SECONDS_MAX
         if seconds > limit:
@@ -48,7 +50,7 @@ def check_calm(found: list[str], seconds: float, after: str) -> None:
 
 
 def check_writable(report: Json, during: str) -> None:
-    """For a report that has followed `FLUENT_SECONDS` in which no replicated write has waited."""
+    """Checks that a report claims no lack of pipelines. Call this after `FLUENT_SECONDS` in which no replicated write has waited."""
     for problem in problems(report):
         if re.search(r"no writable pipeline(: too many disks| for .*THREE)", problem):
             raise Violation("truth: status reports an outage that clients do not have", f"{problem}, during {during}")
@@ -61,7 +63,9 @@ class Stalls:
         self.critical = -math.inf
 
     def check(self, report: Json, asked: float, stalled_since: float, fault_ended: float, during: str, slowness: float = 0) -> None:
-        """An outage can end before its fault does, as when SCM creates another pipeline. Slow storage delays the retry by `slowness`."""
+        """Checks a report that was requested while a client could not write.
+
+        An outage can end before its fault does, as when SCM creates another pipeline. Slow storage delays the client's retry by `slowness`."""
         if report["status"] == "CRITICAL":
             self.critical = asked
         elif asked - stalled_since >= STALL_SECONDS_MAX and asked - max(self.critical, fault_ended) >= RETRY_SECONDS + slowness:
@@ -70,10 +74,12 @@ class Stalls:
 
 
 class Lapses:
-    """`Stalls` takes a report that is no longer CRITICAL for the end of an outage. If the same outage is reported again, it was wrong."""
+    """Finds gaps in the CRITICAL status during one outage.
+
+    `Stalls` accepts a report that is no longer CRITICAL as the end of an outage. If the same outage is reported again, that report was wrong."""
 
     def __init__(self) -> None:
-        # Of each stall with its impaired daemons, the statuses since the first CRITICAL one.
+        # The statuses since the first CRITICAL one, by the start of the stall and its impaired daemons.
         self.statuses: dict[object, list[str]] = {}
 
     def check(self, report: Json, asked: float, stalled_since: float, impaired: dict[str, float], during: str) -> None:

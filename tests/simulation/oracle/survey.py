@@ -14,11 +14,12 @@ from tests.simulation.oracle.latency import Disturbance
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
 from tests.simulation.run import Run
 
-# Whether a user reads a path, or `None` if that is gone.
+# A probe takes a user and a path. It returns whether the user can read the path, or `None` if the path does not exist.
 Probe = Callable[[str, str], bool | None]
-# A command costs as much as twenty requests.
+# Only this share of the reads also runs a command, because a command costs as much as twenty requests.
 COMMAND_SHARE = 0.03
-# Of the files in snapshots that an action does not concern. The others keep their readers, so a later survey still sees a difference.
+# A survey reads only this share of the snapshot files that the action does not concern. The others keep their recorded readers, so a later survey
+# still sees a difference.
 SNAPSHOT_SHARE = 0.2
 
 
@@ -28,21 +29,21 @@ class Bucket(Protocol):
     commands: Mapping[str, Probe]
 
     def listing(self, is_whole: bool = True) -> View:
-        """Otherwise without snapshots and trash."""
+        """The entries of the bucket. Snapshots and trash are included only if `is_whole` is set."""
 
     def contradictions(self, view: View) -> Iterable[Violation]:
-        """Between the readers and the permissions that are shown."""
+        """The contradictions between who can read an entry and the permissions that it shows."""
 
 
 class Survey:
-    """The actions on its bucket take turns, so that each difference has one cause."""
+    """Watches who can read what in one bucket. The actions on the bucket take turns, so that each difference has one cause."""
 
     def __init__(self, run: Run, bucket: Bucket) -> None:
         self.run, self.bucket, self.access = run, bucket, Access()
         self._choice, self._lock = random.Random(run.plan.schedule), threading.RLock()
-        # The action whose result has not been seen yet.
+        # The action whose result has not been checked yet.
         self._pending: tuple[str, Change] | None = None
-        # A failed request can still take effect while one of these lasts.
+        # A failed request can still take effect as long as one of these disturbances lasts.
         self._doubts: list[Disturbance] = []
         self._changed_at: dict[str, float] = {}
         self._ended_disturbances = 0
@@ -57,7 +58,9 @@ class Survey:
 
     @contextlib.contextmanager
     def changing(self, what: str, change: Change) -> Iterator[None]:
-        """Within a turn. A refused action is `Inapplicable`, and has to keep to its declaration too."""
+        """Declares what the block may change, and checks the result. Call this within a `turn`.
+
+        A refused action raises `Inapplicable`, but it too must change nothing beyond its declaration."""
         if self._pending:
             raise Inapplicable
         self.run.log(what)
@@ -94,13 +97,13 @@ class Survey:
             self._pending = None
 
     def check_at_last(self) -> None:
-        """When the faults have ended."""
+        """Waits until no failed request can still take effect, and checks everything. Call this when the faults have ended."""
         while self._has_doubts():
             time.sleep(1)
         self.check()
 
     def check_midway(self, seen: list[View]) -> None:
-        """While the client of an action is stopped. `seen` collects the states that were checked."""
+        """Checks that access has not grown while the client of an action is stopped. `seen` collects the listings that were checked."""
         pending, listing = self._pending, self.bucket.listing(is_whole=False)
         if pending and listing not in seen and not self._has_doubts():
             seen.append(listing)
@@ -134,7 +137,7 @@ class Survey:
         self._doubts = self.run.latency.since(time.monotonic())
 
     def _has_doubts(self) -> bool:
-        """A gateway can miss a late effect for as long as any other."""
+        """Whether a failed request may still take effect, or may have done so too recently for the cache of a gateway."""
         cache_seconds = self._pending[1].cache_seconds if self._pending else 0
         return any(it.recovered + cache_seconds >= time.monotonic() for it in self._doubts)
 
@@ -151,7 +154,7 @@ class Survey:
         return {name: probe(user, path) for name, probe in {**self.bucket.interfaces, **sampled}.items()}
 
     def _read(self, listing: View, after: str | None) -> View:
-        """The interfaces have to agree, except in the middle of an action."""
+        """Adds to each file the users who can read it. All interfaces must agree, except in the middle of an action, where `after` is `None`."""
         view, pending = {}, self._pending
         for path, entry in listing.items():
             answers = {user: self._try(user, path) for user in self.bucket.readers if entry.content is not None}

@@ -1,4 +1,4 @@
-"""What a file may hold that one writer after another appends to with hsync."""
+"""What a file may contain if one writer after another appends to it with hsync."""
 
 import math
 import time
@@ -32,17 +32,17 @@ def check(name: str, found: bytes | None, allowed: list[Bounds]) -> None:
 
 @dataclass(eq=False)
 class Version:
-    """The file under one lease, or its absence."""
+    """The state of the file under one lease, or the absence of the file."""
 
-    # With all that the writer has tried to append.
+    # The content, including all that the writer has tried to append.
     content: bytes | None
-    # The length at which the lease has begun.
+    # The length of the file when the lease began.
     start: int
     # The times and lengths of the acknowledgements.
     synced: list[tuple[float, int]] = field(default_factory=list)
-    # A read that begins then or later must not see it.
+    # A read that begins at this time or later must not see this version.
     replaced: float = math.inf
-    # The length with which another client has closed it.
+    # The length at which another client closed the file by recovering the lease.
     recovered: float = math.inf
 
     def has_grown(self) -> bool:
@@ -57,7 +57,7 @@ class SyncedFile:
         self.name, self.versions = name, [Version(None, 0)]
 
     def possible(self, began: float) -> list[Bounds]:
-        """What a read may return that has begun then, and ends now."""
+        """What a read may return if it began at `began` and ends now."""
         return [it.bounds(began) for it in self.versions if it.replaced > began]
 
     def propose(self, content: bytes | None) -> Version:
@@ -65,14 +65,14 @@ class SyncedFile:
         return self.versions[-1]
 
     def acknowledge(self, version: Version) -> None:
-        """The file has all of the version's content."""
+        """Records that the file has all of the version's content, which replaces the earlier versions."""
         version.synced.append((time.monotonic(), len(version.content or b"")))
         self._check_fence(version)
         for earlier in self.versions[: self.versions.index(version)]:
             earlier.replaced = min(earlier.replaced, time.monotonic())
 
     def seal(self, content: bytes) -> Version:
-        """All earlier leases have ended, and a read has found `content` since."""
+        """Records that all earlier leases have ended, and that a read has found `content` since."""
         for version in self.versions:
             if version.replaced == math.inf:
                 version.recovered = len(content)

@@ -18,7 +18,7 @@ def is_directory(tree: Tree, path: str) -> bool:
 
 
 def below(tree: Tree, path: str) -> Tree:
-    """The path itself and all in it, by relative names."""
+    """The entries at and below `path`, by their names relative to it."""
     if not path:
         return {name: content for name, content in tree.items() if not name.startswith(SNAPSHOTS)}
     return {name[len(path) + 1 :]: content for name, content in tree.items() if f"{name}/".startswith(f"{path}/")}
@@ -44,7 +44,7 @@ def paths(tree: Tree) -> tuple[str, ...]:
 
 
 def count(tree: Tree) -> tuple[int, int, int]:
-    """The directories, files and bytes."""
+    """The numbers of directories, files and bytes."""
     entries = below(tree, "")
     lengths = [len(content) for content in entries.values() if content is not None]
     return len(entries) - len(lengths), len(lengths), sum(lengths)
@@ -57,7 +57,7 @@ def mkdirs(tree: Tree, path: str) -> None:
 
 
 def open_new(tree: Tree, path: str, overwrite: bool) -> None:
-    """The parents appear at once, and the file with its commit."""
+    """Opening a new file creates its parents at once, but the file itself appears only with its commit."""
     mkdirs(tree, dirname(path))
     require(path not in tree or (overwrite and is_file(tree, path)))
 

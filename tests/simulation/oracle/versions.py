@@ -1,4 +1,4 @@
-"""Which versions a key may have, and when Object Lock and lifecycle rules let one go, by the clients' clock (docs/s3/versions.md)."""
+"""Which versions a key may have, and when Object Lock and lifecycle rules allow their deletion, by the clients' clock (docs/s3/versions.md)."""
 
 import contextlib
 import math
@@ -11,9 +11,9 @@ from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
 
 DAY_SECONDS = 86400
-# Clocks that are so close count as equal (docs/reference/clocks.md).
+# Clocks that differ by no more than this count as equal (docs/reference/clocks.md).
 CLOCK_TOLERANCE_SECONDS = 10
-# A lone machine accepts such a jump after ten minutes.
+# A cluster of one machine accepts a clock jump of up to this size after ten minutes.
 LONE_JUMP_SECONDS_MAX = 3600
 
 
@@ -22,7 +22,9 @@ def lifecycle_day(run: Run) -> int:
 
 
 def clock_error(run: Run, began: float) -> float:
-    """By how much something that was written then may expire early. Its date may lack the time for which a machine was paused or off."""
+    """By how many seconds something that was written at `began` may expire early.
+
+    Its timestamp may lack the time for which a machine was paused or off."""
     now, met = time.monotonic(), run.latency.since(began)
     missed = sum(min(it.ended, now) - it.began for it in met if it.kind in ("pause", "power"))
     has_jumped = run.site.layout.datanodes == 1 and any(it.kind == "clock" for it in met)
@@ -37,9 +39,9 @@ class Retention(NamedTuple):
 
 class Version:
     def __init__(self, name: str, size: int | None, retention: Retention) -> None:
-        """A delete marker has no size."""
+        """`size` is `None` for a delete marker."""
         self.name, self.size, self.began = f"the version of {name} with size {size}", size, time.monotonic()
-        # After a failed request, only a listing shows it.
+        # If the request has failed, the id stays unknown until a listing shows it.
         self.id = ""
         self.acknowledged = math.inf
         self.exists = History(f"the existence of {self.name}", False)
@@ -48,13 +50,13 @@ class Version:
         self.tag = History(f"the tag of {self.name}", "")
 
     def lock_states(self, since: float, now: float, bypasses: bool = False) -> set[bool]:
-        """Whether it may have been locked or unlocked, if the time of day is `now`."""
+        """The possible answers to whether the version was locked at some moment since `since`, if the time of day is `now`."""
         retained = [it.until > now and not (bypasses and it.mode == "GOVERNANCE") for it in self.retention.possible(since)]
         return {is_held or is_retained for is_held in self.is_held.possible(since) for is_retained in retained}
 
 
 class Versions:
-    """Of one key, which gets one request at a time."""
+    """The versions of one key, which gets one request at a time."""
 
     def __init__(self, run: Run, name: str, noncurrent_seconds: float) -> None:
         self.run, self.name, self.noncurrent_seconds = run, name, noncurrent_seconds
@@ -84,7 +86,7 @@ class Versions:
         version.exists.check(began, False)
 
     def check_listing(self, began: float, listed: list[tuple[str, int | None]]) -> list[Version]:
-        """Takes ids and sizes, the newest first."""
+        """Checks a listing, given as the ids and sizes of the versions with the newest first. Returns the listed versions."""
         found = [self._identify(id, size) for id, size in reversed(listed)][::-1]
         if any(newer is older or newer.acknowledged < older.began for newer, older in zip(found, found[1:])):
             raise Violation("bytes: versions are out of order", f"{self.name}: {listed}")

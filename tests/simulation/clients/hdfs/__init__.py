@@ -1,4 +1,6 @@
-"""An `hdfs://` client that behaves like Hadoop's, which does not replay. It also loses some replies and connections on purpose."""
+"""An `hdfs://` client that behaves like Hadoop's, which cannot be used here because a seed would not replay it.
+
+It also loses some replies and connections on purpose."""
 
 import contextlib
 import random
@@ -63,7 +65,9 @@ class Hdfs:
         self.close(file, path, content)
 
     def close(self, file: HdfsWriter, path: str, content: bytes) -> None:
-        """An hsync of the content comes first. The last gateway that is stopped closes the file with any part of it."""
+        """Writes the content, calls hsync and closes the file.
+
+        An outage can end the lease, because the last gateway to stop closes the file with any part of the content. That counts as `Failed`."""
         began = time.monotonic()
         with logged_request(self.run, f"hdfs close {path}", self.run.latency.after_another_write(self.seconds)):
             try:

@@ -1,4 +1,4 @@
-"""Hadoop RPC to the NameNodes of an HA nameservice. A call keeps its id through all retries, so it must take effect once."""
+"""Hadoop RPC to the NameNodes of an HA nameservice. A call keeps its id through all retries, so it must take effect only once."""
 
 import contextlib
 import io
@@ -19,7 +19,7 @@ GREETING = b"hrpc\x09\x00\x00"
 PROTOCOL_BUFFERS, CONTEXT_CALL = 2, -3
 # Hadoop's defaults: `ipc.ping.interval`, `dfs.client.failover.max.attempts`, and the two `dfs.client.failover.sleep` settings.
 TIMEOUT_SECONDS, ATTEMPTS, PAUSE_SECONDS, PAUSE_SECONDS_MAX = 60, 15, 0.5, 15
-# The client ignores some replies to these, as if its connection had broken.
+# The client ignores some replies to these methods and retries, as if its connection had broken.
 REPEATED = ("create", "append", "addBlock", "complete", "rename", "rename2", "delete", "truncate", "concat", "createSnapshot", "deleteSnapshot")
 LOST_REPLY_SHARE = 0.15
 
@@ -33,7 +33,7 @@ class NameService:
             self.resolve(host)
 
     def resolve(self, host: str) -> str:
-        """Hadoop's client resolves the names at its start, and keeps an address while its name is unknown."""
+        """The address of a host. Like Hadoop's client, this one keeps the last known address while the name does not resolve."""
         with contextlib.suppress(socket.gaierror):
             self.addresses[host] = socket.gethostbyname(host)
         return self.addresses.get(host, host)

@@ -42,7 +42,7 @@ class HdfsReader:
         return located.number(1), [LocatedBlock(it) for it in located.children(2)]
 
     def read(self, offset: int, length: int) -> bytes:
-        """No file of the simulation has more than one block for a reader."""
+        """Reads from the first block only, because no file of the simulation has more than one block for a reader."""
         if not length:
             return b""
         for attempt in range(READ_ATTEMPTS):
@@ -66,14 +66,14 @@ class HdfsReader:
                 packet_bytes, header_bytes = struct.unpack(">IH", connection.read(6))
                 header, payload = Message(connection.read(header_bytes)), connection.read(packet_bytes - 4)
                 position, is_last, data_bytes = header.number(1), header.number(3), header.number(4)
-                # The first packet begins at a chunk boundary.
+                # The first packet begins at a chunk boundary, so it can have bytes from before `offset`.
                 data += payload[len(payload) - data_bytes + max(offset - position, 0) :]
                 if is_last:
                     return data[:length]
 
 
 def packet(offset: int, sequence: int, data: bytes) -> bytes:
-    """One without data ends its block."""
+    """Encodes a data packet. A packet without data ends its block."""
     header = struct.pack("<BqBqB?Bi", 0x09, offset, 0x11, sequence, 0x18, not data, 0x25, len(data))
     checksums = b"".join(zlib.crc32(data[at : at + CHUNK_BYTES]).to_bytes(4) for at in range(0, len(data), CHUNK_BYTES))
     return struct.pack(">IH", 4 + len(checksums) + len(data), len(header)) + header + checksums + data
@@ -89,7 +89,7 @@ class HdfsWriter:
         # The last partial chunk is sent again with the next packet.
         self.partial_chunk = b""
         self.sequence = 0
-        # Hadoop's stream is closed by its first error.
+        # As in Hadoop's client, the first error closes the stream.
         self.has_failed = False
 
     def hsync(self, data: bytes) -> None:

@@ -73,7 +73,7 @@ def read_message(read: Read) -> Message:
 
 
 class Connection:
-    """Its methods raise `OSError`."""
+    """A TCP connection whose methods raise `OSError` for every failure, including the end of the stream."""
 
     def __init__(self, address: Address, timeout: float) -> None:
         self.socket = socket.create_connection(address, timeout)
