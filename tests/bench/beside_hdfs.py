@@ -193,10 +193,8 @@ def main() -> None:
         parser.error(f"--files must be at least --callers, and --megabytes at least {TASKS}")
     options.rows = options.rows or METADATA + DATA
     settings, theirs = dict(options.settings), {}
-    # HDFS's DataNodes also send a heartbeat every 3 s.
-    own = {"hdds.heartbeat.interval": "3s"}
     with temporary_clusters(options.ozone) as clusters:
-        servers = clusters.start(Ozonide(clusters.binary, clusters.root, own | settings, ["hdfs"], options.oms, not options.standalone))
+        servers = clusters.start(Ozonide(clusters.binary, clusters.root, settings, ["hdfs"], options.oms, not options.standalone))
         ours = measure(servers, options, options.warm_up, options.profile)
     if not options.only_ours:
         with temporary_clusters(options.ozone) as clusters:

@@ -23,7 +23,6 @@ from tests.bench.measure import cpu_seconds, freon, number, print_row, resident_
 from tests.harness.clients import JAVA
 
 REST_SECONDS = 30
-SETTINGS = {"hdds.heartbeat.interval": "5s"}
 
 
 class Row:
@@ -51,7 +50,7 @@ ROWS = [
 
 def measure(ozone, binary, rows, rounds, scale):
     figures = {}
-    with running(ozone, SETTINGS, {"obs": OBS}, binary) as cluster:
+    with running(ozone, {}, {"obs": OBS}, binary) as cluster:
         for row in rows:
             _, words = row.command("warm", scale * 2)
             freon(cluster, words)
@@ -96,7 +95,7 @@ def run_row(cluster: Bench, row: Row, turn: int, scale: int) -> tuple[float | No
 def compare_builds(binaries: dict[str, pathlib.Path], rows: list[Row], rounds: int, scale: int) -> None:
     table = []
     with contextlib.ExitStack() as stack:
-        clusters = {name: stack.enter_context(running(binary, SETTINGS, {"obs": OBS})) for name, binary in binaries.items()}
+        clusters = {name: stack.enter_context(running(binary, {}, {"obs": OBS})) for name, binary in binaries.items()}
         for cluster in clusters.values():
             # Our client starts faster.
             cluster.run("freon", "ockg", "-n", 200, "-t", 16, "-s", "10KB", "-p", "warm", "-v", "vol", "-b", "obs")
