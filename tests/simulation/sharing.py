@@ -275,8 +275,9 @@ class Sharing(Surveyed):
                 self.complete_upload(user, upload, copied.findtext("{*}ETag", ""))
 
     def classes(self) -> list[str]:
-        """The storage classes to use. A plan with faults gets only STANDARD, because the others tolerate no lost datanode here:
-        they keep a single replica, or write to all five datanodes."""
+        """The storage classes to use. A plan with faults or procedures gets only STANDARD.
+
+        The others keep a single replica or write to all five datanodes, so they would not tolerate the loss of one."""
         if any(feature.ROLE != "client" for feature in self.run.features.values()):
             return ["STANDARD"]
         return ["STANDARD", "REDUCED_REDUNDANCY", *["STANDARD_IA"] * (self.site.layout.datanodes >= 5)]

@@ -28,7 +28,7 @@ class AbortedWrites(Feature):
 
     @action(weight=3)
     def put_conditionally(self, choice: random.Random) -> None:
-        """Of the clients that want to replace the same state, one succeeds."""
+        """Several clients try to replace the same state of a key with conditional PUTs. Only one of them may succeed."""
         objects = choice.choice(all_objects(self.run))
         key, winners, losers = objects.choose_target(choice), [], []
         seen = objects.s3.call("HEAD", key.name, refusals=[404])

@@ -16,7 +16,7 @@ from tests.simulation.sharing import BUCKET_LAYOUTS, EVERYWHERE, PATHS, Sharing,
 
 GRANTEES = {f"user:{user}": {user} for user in USERS} | {"group:hr": set(GROUPS["hr"]), "world:": set(USERS)}
 KINDS, VERBS = ("volume", "bucket", "prefix", "key"), ("addacl", "removeacl", "setacl")
-# Default ACLs name nobody else.
+# The only user whom default ACLs name, and so the only one who can gain access by inheritance.
 HEIR = "carol"
 MEMBERS = {user: f"user:{user}:rwlc" for user in USERS}
 
@@ -24,7 +24,7 @@ MEMBERS = {user: f"user:{user}:rwlc" for user in USERS}
 class Acls(Sharing):
     NAME, CHANCE, VOLUME = "acls", 0.12, "guarded"
     NEEDS, GATEWAYS = ("secure", "users"), ("s3g",)
-    # There, the writer of an object reads it through S3 whatever its Ozone ACL is.
+    # With access control, the writer of an object can read it through S3 whatever its Ozone ACL says.
     EXCLUDES = ("access-control",)
     superuser = "admin"
 
@@ -58,7 +58,7 @@ class Acls(Sharing):
             self.edit(self.actor(choice, path), kind, verb, f"{grantee}:{choice.choice(['r', 'rw', 'a'])}", f"{self.root}/{path}", change)
 
     def change_parent(self, choice: random.Random, kind: str, verb: str) -> None:
-        """Its ACL also guards the snapshots."""
+        """Changes the ACL of the volume, the bucket or a prefix. Such an ACL also guards the snapshots."""
         user, roots = choice.choice(USERS), EVERYWHERE
         address = self.address(kind, choice.choice(PATHS))
         default = [f"user:{HEIR}:r[DEFAULT]"] * choice.randint(0, 1)
@@ -82,8 +82,10 @@ class Acls(Sharing):
 
     @contextlib.contextmanager
     def interlude(self, begin: Sequence[str], change: Change, end: Sequence[str]) -> Iterator[None]:
-        """Between the two commands the ACLs do not decide alone. Afterwards they give the same access as before."""
-        # A restore of the OM could return to the time in between.
+        """Runs the block between the commands `begin` and `end`, while the ACLs are not the only thing that decides access.
+
+        After `end`, the ACLs must give the same access as before `begin`."""
+        # A restore of the OM could return to a moment between the two commands.
         if {"restores", "rewinds"} & self.run.features.keys():
             raise Inapplicable
         with self.survey.turn():
@@ -109,13 +111,13 @@ class Acls(Sharing):
 
     @action(weight=3, covers=["sh bucket permissions enable", "sh bucket permissions disable"])
     def try_modes(self, choice: random.Random) -> None:
-        """The modes stay stored, and must not open the snapshots that are taken until the next time."""
+        """Enforces modes for a while. They stay stored afterwards, and must not open the snapshots taken before they are next enforced."""
         if self.layout != "FILE_SYSTEM_OPTIMIZED":
             raise Inapplicable
         switch = ["sh", "bucket", "permissions"]
         with self.survey.turn():
             path, mode = self.live_file(choice), choice.choice(["644", "644", "600"])
-            # Where modes are enforced, only some interfaces need the volume's ACL.
+            # All users get the volume's ACL first, because with enforced modes only some interfaces need it, and they would disagree.
             self.edit(self.superuser, "volume", "addacl", ",".join(MEMBERS.values()), self.VOLUME, Change(EVERYWHERE, ANY_CONTENT))
             with (
                 self.interlude(
@@ -142,7 +144,7 @@ class Acls(Sharing):
                 "delete": Change([source]),
             }
             if "fs" in self.commands and target not in view:
-                # The key keeps its ACL, but can leave that of its prefix.
+                # The key keeps its own ACL, but a move to another directory escapes the ACL of its prefix.
                 changes["rename"] = Change([source, target], contents(view, source) if source[0] != target[0] else ())
             verb = choice.choice(list(changes))
             with self.survey.changing(f"{self.title(user, source)} runs {verb} {source} {target}", changes[verb]):

@@ -18,10 +18,10 @@ from tests.simulation.outcomes import Failed, Inapplicable, Violation
 
 BUCKET = f"{VOLUME}/appends"
 LOGS_MAX = 2
-# A smaller file is not erasure-coded.
+# The initial sizes of logs. Most are at least 70 kB, because a smaller file is not erasure-coded.
 FIRST_SIZES = (0, 100, 70_000, 70_000, 70_000, 4_000_000)
 LINE_WEIGHTS = {0: 2, 100: 90, 5_000: 7, 200_000: 1}
-# What so many appends of equal lines may add, once the merges have caught up.
+# `FINAL_APPENDS` appends of equal lines may add at most `FINAL_BLOCKS_MAX` blocks, once the merges have had `MERGE_SECONDS` to catch up.
 FINAL_APPENDS, FINAL_BLOCKS_MAX, MERGE_SECONDS = 40, 15, 15
 RETAINED_BYTES = 1_000_000
 
@@ -29,14 +29,14 @@ RETAINED_BYTES = 1_000_000
 @dataclass(eq=False)
 class Log:
     path: str
-    # What was acknowledged, and what it may have grown to.
+    # `content` has been acknowledged. `proposed` also includes the appends that may have taken effect.
     content: bytes
     proposed: bytes
     is_taken: bool = False
-    # A failed call may still take effect, so nobody writes it any more.
+    # After a failed call no action writes the log any more, because that call may still take effect.
     is_retired: bool = False
     may_be_striped: bool = False
-    # Readers that have opened it, and the snapshots, each with what it had then.
+    # The open readers and the snapshots of the log, each with the content that the log had when they were made.
     readers: list[tuple[Ofs | Hdfs, Reader, bytes]] = field(default_factory=list)
     snapshots: dict[str, bytes] = field(default_factory=dict)
 
@@ -44,7 +44,7 @@ class Log:
 class Appends(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "appends", 0.12, ("ofs",), HSYNC
     PREFERS = ("hdfs", "short-merge-grace")
-    # The last release merges nothing.
+    # The last release does not merge blocks.
     EXCLUDES = ("upgrade",)
 
     def start(self) -> None:
@@ -100,7 +100,7 @@ class Appends(Feature):
 
     @action(weight=0.5)
     def append_nothing(self, choice: random.Random) -> None:
-        """Its close names no block, and may reach a gateway that remembers the append before."""
+        """Alternates appends with empty ones. The close of an empty append names no block, and may reach a gateway that remembers the one before."""
         client = choice.choice(self.systems.streaming)
         with self.writing(choice) as log:
             for data in [choice.randbytes(100), b""] * 5:
@@ -110,7 +110,7 @@ class Appends(Feature):
 
     @action(weight=2)
     def append_with_hsyncs(self, choice: random.Random) -> None:
-        """Its blocks are merged while it is open. A writer that gives up loses nothing that it has synced."""
+        """Keeps a log open across many hsyncs, so that its blocks are merged meanwhile. An abandoned writer must lose nothing that it has synced."""
         client = choice.choice(self.systems.streaming)
         with self.writing(choice) as log:
             writer = client.reopen(log.path)
@@ -126,7 +126,7 @@ class Appends(Feature):
                 else:
                     self.systems.ofs.recover_lease(log.path)
             except Refused as refusal:
-                # A long fault may have cost it its lease.
+                # A long fault may have cost the writer its lease.
                 raise Failed(str(refusal)) from None
             finally:
                 writer.abandon()
@@ -157,7 +157,7 @@ class Appends(Feature):
         if self.site.layout.datanodes < 5:
             raise Inapplicable
         with self.writing(choice) as log:
-            # A reader knows the bytes from before the first append by their blocks.
+            # The open readers are dropped, because they identify the bytes from before the first append by their blocks, which a conversion replaces.
             log.readers, log.may_be_striped = [], True
             if shell(
                 self.run, "sh", "bucket", "convert", BUCKET, *EC, "--prefix", log.path.removeprefix(f"{BUCKET}/"), refusals=["--cancel"]
@@ -178,7 +178,7 @@ class Appends(Feature):
     def open_reader(self, choice: random.Random) -> None:
         client = choice.choice(self.systems.streaming)
         with self.writing(choice) as log:
-            # A conversion may be under way, and a reader follows both that and an append only if the file has had an append before.
+            # A conversion may be under way. A reader can follow both a conversion and an append only if the file has been appended to before.
             if log.may_be_striped:
                 self.add(log, b"line", choice)
             log.readers = [*log.readers[:1], (client, client.open(log.path), log.content)]
@@ -227,7 +227,7 @@ class Appends(Feature):
             self.check_retained(choice)
 
     def check_retained(self, choice: random.Random) -> None:
-        """What only a snapshot keeps counts in the bucket's quota, also if the OM has replaced it by a copy."""
+        """Checks that data that only a snapshot keeps count against the bucket's quota, even if the OM has replaced them by a copy."""
         self.systems.ofs.put(path := f"{BUCKET}/retained", choice.randbytes(RETAINED_BYTES), True)
         self.systems.ofs.create_snapshot(BUCKET, "retaining")
         choice.choice(self.systems.gateways).truncate(path, RETAINED_BYTES // 2)
@@ -242,6 +242,6 @@ class Appends(Feature):
 
 
 class ShortMergeGrace(Feature):
-    """Open readers outlive the blocks that a merge has replaced."""
+    """Shortens the grace period, so that open readers outlive the blocks that a merge has replaced."""
 
     NAME, CHANCE, NEEDS, SETTINGS = "short-merge-grace", 0.03, ("appends",), {"ozonide.om.conversion.grace.period": "10s"}

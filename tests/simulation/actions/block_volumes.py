@@ -22,7 +22,7 @@ from tests.simulation.site import GATEWAY_DIGIT
 BUCKETS = {"/machines/flat": "obs", "/machines/tree": "fso"}
 SIZE_MAX = 4 * MB
 DISKS_MAX = 4
-# A reader without the token follows the flushes within this time.
+# A reader that has no attachment token sees the guest's flushes within this time.
 FOLLOW_SECONDS = 2
 # The log of a small disk may exceed its data by this much.
 LOG_SLACK_BYTES = 16 * MB
@@ -42,16 +42,16 @@ class Disk:
         self.path, self.size, self.parent = path, len(data), parent
         self.sectors = Sectors(path, data.ljust(SIZE_MAX, b"\0"))
         self.snapshots: list[Snapshot] = []
-        # Its guest has one request at a time.
+        # The lock makes the disk's guest send one request at a time.
         self.busy = threading.Lock()
-        # When it has got its name, and when its guest was last served.
+        # When the disk got its current name, and when its guest was last served.
         self.named = self.served = time.monotonic()
         # After a restore of the OM, writes from this time on may be lost.
         self.undone = math.inf
 
 
 class BlockVolumes(Feature):
-    # A secure cluster requires certificates of NBD clients.
+    # A secure cluster is excluded, because it requires certificates from NBD clients.
     NAME, CHANCE, GATEWAYS, EXCLUDES = "block-volumes", 0.25, ("nbd",), ("secure",)
     COVERS = ("nbd", "disk list")
 
@@ -68,7 +68,9 @@ class BlockVolumes(Feature):
         self.run.load("guest", 2, lambda choice: choice.choice([self.write, self.write, self.read, self.flush])(choice))
 
     def command(self, *words: object, done: str = "") -> bytes:
-        """Repeats a command that an outage has failed. It may then find that it is `done`."""
+        """Runs `ozone disk`, and repeats it if an outage makes it fail.
+
+        A repetition may be refused with the text `done`, because the failed attempt may have taken effect."""
         refusals: list[str] = []
         while True:
             with self.run.within_one_history():
@@ -88,7 +90,9 @@ class BlockVolumes(Feature):
             return reader.request(nbd.READ, 0, size)
 
     def boot(self, disk: Disk, since: float | None = None) -> None:
-        """Takes the disk over. It may lack what was not durable by `since`, and what it has is durable."""
+        """Attaches a new guest to the disk, and checks the content.
+
+        Writes that were not durable at `since` may be missing. Whatever the new guest finds counts as durable from now on."""
         disk.guest = Guest(self.run, self.command("attach", "--force", disk.path).decode().strip())
         data = self.read_export(disk.path, disk.size)
         disk.sectors.check(0, data, since)
@@ -108,7 +112,7 @@ class BlockVolumes(Feature):
 
     @contextlib.contextmanager
     def as_guest(self, disk: Disk) -> Iterator[None]:
-        """Only the loss of the server's journal, or a restore of the OM, may stop a guest."""
+        """Lets the block use the disk's guest. Only the loss of the server's journal, or a restore of the OM, may stop a guest."""
         with disk.busy, self.run.within_one_history():
             if disk not in self.disks:
                 raise Inapplicable
@@ -192,7 +196,7 @@ class BlockVolumes(Feature):
 
     @action(covers=["disk attach"])
     def fail_over(self, choice: random.Random) -> None:
-        """The old guest can never write again."""
+        """Attaches a new guest by force, and checks that the old guest can no longer write."""
         with self.as_administrator(choice) as disk, self.as_guest(disk), contextlib.closing(disk.guest) as old:
             self.boot(disk, time.monotonic())
             with contextlib.suppress(OSError):
@@ -229,7 +233,7 @@ class BlockVolumes(Feature):
 
     @action(weight=0.4, covers=["disk info"])
     def roll_snapshots(self, choice: random.Random) -> None:
-        """A database rewrites its log and a few pages each day, and the backup keeps the last snapshot."""
+        """Imitates a database that rewrites its log and a few pages each day, with a backup that keeps only the last snapshot."""
         with self.as_administrator(choice) as disk:
             for _ in range(choice.choice([3, 12])):
                 with self.as_guest(disk):
@@ -302,7 +306,7 @@ class BlockVolumes(Feature):
         with self.as_administrator(choice) as disk, self.as_guest(disk):
             self.flush_disk(disk)
             disk.guest.disconnect()
-            # A server that fails just then leaves the disk in use.
+            # If the server fails just then, the disk stays in use, so the rename below is forced.
             with contextlib.suppress(Failed):
                 shell(self.run, "disk", "detach", disk.guest.export, seconds=COMMAND_SECONDS)
             old, disk.path, disk.named = disk.path, self.new_path(disk), math.inf
@@ -330,7 +334,7 @@ class BlockVolumes(Feature):
 
     @action(weight=0.7, covers=["disk diff", "disk export-diff", "disk import-diff"])
     def back_up(self, choice: random.Random) -> None:
-        """A full and an incremental diff bring another disk to the same state."""
+        """Checks that a full and an incremental diff bring another disk to the same state."""
         with self.as_administrator(choice) as disk:
             first, second = self.choose_snapshot(choice, disk), self.take_snapshot(disk)
             copy, since = f"{choice.choice(list(BUCKETS))}/copy{next(self.numbers)}", ["--from", first.path.split("@")[1]]
@@ -354,7 +358,7 @@ class BlockVolumes(Feature):
             with contextlib.suppress(Failed), self.as_guest(disk):
                 self.flush_disk(disk)
                 self.read_range(disk, 0, disk.size)
-            # Another attachment has only what the cluster has.
+            # A new attachment sees only what has reached the cluster.
             disk.guest.disconnect()
             self.boot(disk)
             for snapshot in disk.snapshots:

@@ -22,7 +22,7 @@ class Snapshot:
     bucket: str
     name: str
     created: float
-    # The sizes that each key may have. The first read leaves one.
+    # The sizes that each key may have in the snapshot. The first read of a key reduces them to one.
     possible: dict[str, list[int | None]]
     users: int = 0
 
@@ -91,7 +91,7 @@ class BucketSnapshots(Feature):
 
     @contextlib.contextmanager
     def using(self, snapshot: Snapshot, page_size: int = 1000) -> Iterator[dict[str, int]]:
-        """Yields the sizes of its keys, and keeps other actions from deleting it."""
+        """Yields the sizes of the snapshot's keys, and keeps other actions from deleting the snapshot."""
         snapshot.users += 1
         try:
             with self.run.within_one_history():
@@ -150,7 +150,7 @@ class BucketSnapshots(Feature):
             jobs = json.loads(self.command("listDiff", first.bucket, "--all-status", "--all").output)
             report = self.command("diff", first.bucket, first.name, second.name, "--get-report", "--json").output
             if b'"DONE"' not in report or all(job["toSnapshot"] != second.name for job in jobs):
-                # The jobs do not survive a failover.
+                # Diff jobs do not survive a failover.
                 raise Failed(repr(report)) if self.run.latency.since(began) else Violation("time: a diff is not ready", f"{report!r} {jobs}")
             if replay(entries := json.loads(report)["snapshotDiffReport"]["diffList"], old, new) != new:
                 raise Violation("bytes: a diff misses a change", f"{entries} does not lead from {old} to {new} in {first.bucket}")
@@ -165,7 +165,7 @@ class BucketSnapshots(Feature):
             time.sleep((SCHEDULE_KEEPS + 1.5) * SCHEDULE_SECONDS)
             self.command("schedule", bucket, "--clear")
             names = [name for name in self.names(bucket) if name.startswith("scheduled-")]
-        # The schedule may have been cleared between a creation and its deletion.
+        # One more snapshot is tolerated, because the schedule may have been cleared between creating one and deleting the oldest.
         if len(names) > SCHEDULE_KEEPS + 1 or len(names) < SCHEDULE_KEEPS and not self.run.latency.disturbances:
             raise Violation("time: a schedule keeps other snapshots", f"{bucket} has {names}")
         if names:

@@ -1,4 +1,4 @@
-"""Volumes, buckets and links come and go, with quotas and sizes that are exact."""
+"""Volumes, buckets and links are created and deleted, and their quotas and usage must be exact."""
 
 import contextlib
 import itertools
@@ -21,7 +21,9 @@ NO_QUOTA = -1
 
 
 class Project:
-    """A volume with one bucket, which S3 reaches through a link. It gets one request at a time, and none after a failed one."""
+    """A volume with one bucket, which S3 reaches through a link.
+
+    It gets one request at a time, and none after a failed one, so that its exact state is always known."""
 
     def __init__(self, name: str) -> None:
         self.name, self.volume, self.bucket = name, f"/{name}", f"/{name}/data"
@@ -42,11 +44,11 @@ class Buckets(Feature):
         self.s3, self.sizes, self.numbers = ObjectStore(self.run), Sizes(), itertools.count()
         self.replicas = min(3, self.site.layout.datanodes)
         self.idle: list[Project] = []
-        # The states of which a project must have one after a failed rename.
+        # For each project whose rename has failed, the states before and after the rename. The project must be in one of them.
         self.undecided: dict[Project, list[dict[str, int]]] = {}
 
     def sh(self, *words: object) -> Any:
-        """Even during an outage, a retry must not find its own effect."""
+        """Runs `ozone sh`. Even during an outage, the client's retry must not be refused because its first attempt has taken effect."""
         answer = shell(self.run, "sh", *words, refusals=["_ALREADY_EXISTS", "VOLUME_NOT_FOUND", "BUCKET_NOT_FOUND", "KEY_NOT_FOUND"])
         if answer.refusal:
             raise Violation("bytes: a valid request is refused", f"{words}: {answer.refusal}")
@@ -68,7 +70,7 @@ class Buckets(Feature):
         self.idle.append(project)
 
     def usage(self, project: Project) -> tuple[int, int]:
-        """What counts against the quota, with the keys that await their deletion."""
+        """The bytes and names that count against the quota, including those of keys that await their deletion."""
         info = self.sh("bucket", "info", project.bucket)
         live = (info["usedBytes"] - info["pendingDeleteBytes"], info["usedNamespace"] - info["pendingDeleteNamespace"])
         require(live, (self.replicas * sum(project.sizes.values()), len(project.sizes)), f"the usage of {project.bucket}")
@@ -97,7 +99,7 @@ class Buckets(Feature):
 
     @action(weight=2)
     def rename(self, choice: random.Random) -> None:
-        """Also one that fails changes both names or neither."""
+        """Renames a key. Even a rename that fails must change both names or neither."""
         with self.some_project(choice) as project:
             if 0 < len(project.sizes) < len(NAMES):
                 old, new = choice.choice(list(project.sizes)), choice.choice([it for it in NAMES if it not in project.sizes])
@@ -131,7 +133,7 @@ class Buckets(Feature):
 
     @action(covers=[*(f"admin namespace {it}" for it in ("summary", "du", "dist", "quota")), "GetUsage"])
     def measure(self, choice: random.Random) -> None:
-        """The sizes are rebuilt after a restore or an upgrade."""
+        """Checks the figures of `ozone admin namespace`. They may be INITIALIZING, because they are rebuilt after a restore or an upgrade."""
         with self.some_project(choice) as project:
             expectations = {
                 "summary": (r"Keys\s+: (\d+)", len(project.sizes)),

@@ -8,19 +8,19 @@ from tests.simulation.fault import Fault, duration
 from tests.simulation.outcomes import Inapplicable
 
 ERRORS_IN_SECONDS = (30, 3600, 86400, 366 * 86400, 366 * 86400)
-# Until `status` names the machine: two heartbeats.
+# `status` must name the machine within two heartbeats.
 NOTICE_SECONDS = 60
 
 
 class Clocks(Fault):
     NAME, CHANCE = "clocks", 0.2
     PREFERS = ("versions", "lifecycle")
-    # Two wrong clocks could be a majority.
+    # Only one clock is wrong at a time, because two wrong clocks could be a majority.
     is_one_wrong = False
 
     @action()
     def jump(self, choice: random.Random) -> None:
-        """In a secure cluster, the machine may reject certificates and tokens."""
+        """Sets a machine's clock wrong. In a secure cluster that counts as its absence, because it may reject certificates and tokens."""
         name, error = self.choose_storage_daemon(choice), choice.choice([-1, 1]) * choice.choice(ERRORS_IN_SECONDS)
         if self.is_one_wrong:
             raise Inapplicable
@@ -28,7 +28,8 @@ class Clocks(Fault):
         with self.hitting("wrong clock", self.neighbors(name), None if self.site.key_file.exists() else 0, kind="clock"):
             self.is_one_wrong = True
             self.hold_error(choice, name, error)
-            # A clock that is behind and one that is ahead endanger different data, and few seeds have a second turn for this fault.
+            # The opposite error follows at once, because a clock that is behind and one that is ahead endanger different data, and few seeds draw
+            # this fault twice.
             if self.site.layout.is_ha:
                 self.hold_error(choice, name, max(ERRORS_IN_SECONDS) * (1 if error < 0 else -1))
             self.is_one_wrong = False

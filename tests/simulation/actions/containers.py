@@ -11,7 +11,7 @@ from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import Procedure
 
-# More than a client has retries.
+# The pipelines can be closed more often in a row than a client retries.
 ROUNDS = 7
 
 
@@ -24,7 +24,7 @@ class Containers(Procedure):
     def close_share(self, choice: random.Random, share: float) -> None:
         states = self.site.admin.containers(with_archive=True)
         if ids := [id for id, state in states.items() if state == "OPEN" and choice.random() < share]:
-            # One may have begun to close meanwhile.
+            # The command may fail, because a container may have begun to close since it was listed.
             self.admin("container", "close", *ids, refusal="state")
         self.truth.closings.check()
 
@@ -61,7 +61,7 @@ class Containers(Procedure):
 
     @action(covers=["admin container reconcile"])
     def reconcile(self, choice: random.Random) -> None:
-        """SCM rejects an erasure-coded container, and one with an open replica."""
+        """Reconciles a closed container. SCM may reject that for an erasure-coded container, and for one with an open replica."""
         self.admin("container", "reconcile", self.choose_closed(choice), refusal="Cannot reconcile")
 
     @action(covers=["admin container scan"])
@@ -70,7 +70,7 @@ class Containers(Procedure):
 
     @action(covers=["admin containerbalancer start", "admin containerbalancer stop"])
     def balance(self, choice: random.Random) -> None:
-        """It goes on beside the next steps."""
+        """Starts the container balancer, which keeps running during the next steps."""
         self.admin("containerbalancer", "stop")
         limits = ["--max-datanodes-percentage-to-involve-per-iteration", 100, "--iterations", choice.choice([1, 10])]
         self.admin("containerbalancer", "start", "--threshold", choice.choice([0.000001, 10]), *limits)
@@ -86,14 +86,14 @@ class Containers(Procedure):
 
     @action(covers=["admin fsck"])
     def reclaim(self, choice: random.Random) -> None:
-        """No block is old enough."""
+        """Runs `fsck --reclaim`, which must reclaim nothing, because no block of a run is old enough."""
         self.interrupt(choice, None, "admin", "fsck", "--reclaim")
         if (report := self.site.fsck("--reclaim"))["summary"]["reclaimedBlocks"] and "clocks" not in self.run.features:
             raise Violation("bytes: fsck reclaims a young block", report["unreferencedBlocks"])
         self.check_data("fsck --reclaim")
 
     def verify(self) -> None:
-        """A replica that lags or is unhealthy shows when its container closes."""
+        """Closes all containers, because only then does a lagging or unhealthy replica show."""
         self.close_share(random.Random(0), 1)
         ids = set(self.written("CLOSING", "QUASI_CLOSED"))
 

@@ -1,4 +1,6 @@
-"""Users, access keys, named policies, roles, sessions and presigned URLs come and go (docs/s3/users.md, iam.md, roles.md and setup.md)."""
+"""Users, access keys, named policies, roles, sessions and presigned URLs are created and revoked.
+
+See docs/s3/users.md, iam.md, roles.md and setup.md."""
 
 import contextlib
 import dataclasses
@@ -27,7 +29,7 @@ from tests.simulation.sharing import pick
 BUCKET, GROUP, ROLE = "vault", "auditors", "reader"
 # Dana has her permission from a policy of her own, and Erin from her group.
 USERS = ("dana", "erin")
-# A limited credential reads only the first.
+# A credential that is limited by a policy of its own may read only the first of these objects.
 OBJECTS = (f"/{BUCKET}/summary", f"/{BUCKET}/details")
 CACHE_SECONDS, SESSION_SECONDS = 10, 3600
 TRUSTED = [
@@ -39,7 +41,7 @@ TRUSTED = [
     },
 ]
 TRUST = {"Statement": [{"Effect": "Allow", **it} for it in TRUSTED]}
-# A command prints the text while none of the facts is absent.
+# Each row has a command, a text and some facts. The command must print the text exactly while none of the facts is absent.
 LISTINGS = [
     ("user list", "erin", "the user erin"),
     ("access-key list -u erin", "erin", "the user erin"),
@@ -72,7 +74,7 @@ def form(client: S3, action: str, **fields: object) -> Response:
 class Signer:
     name: str
     client: S3
-    # The user or role whose permission it has.
+    # The user or role whose permission the signer has.
     principal: str
     conditions: Conditions
     is_limited: bool = False
@@ -80,7 +82,7 @@ class Signer:
 
 
 class Issuing(MeetingFaults):
-    """Tries a credential after each step, and all of them when a revocation must have taken effect."""
+    """A feature that issues credentials. It tries one after each step, and all of them when a revocation must have taken effect."""
 
     def open_ledger(self, cache_seconds: float) -> None:
         self.ledger, self.lock = Ledger(cache_seconds), threading.Lock()
@@ -134,7 +136,7 @@ class Credentials(Issuing):
     def start(self) -> None:
         self.open_ledger(CACHE_SECONDS)
         self.signers: list[Signer] = []
-        # The additional ones, with their first signer.
+        # The access keys from `admin access-key add` by their ids, each with the signer that uses it directly.
         self.keys: dict[str, Signer] = {}
         self.limit = self.site.root / "limit.json"
         self.limit.write_text(reading(OBJECTS[0]))
@@ -189,7 +191,7 @@ class Credentials(Issuing):
                 self.ozone("admin", "policy", "remove", *holder, "reads")
 
     def signer(self, choice: random.Random) -> Signer:
-        """Mostly a valid one."""
+        """Chooses a signer, usually a valid one."""
         return choice.choice([*(it for it in self.signers if self.ledger.may_hold(it.conditions)), choice.choice(self.signers)])
 
     def existing_user(self, choice: random.Random) -> str:
@@ -197,7 +199,7 @@ class Credentials(Issuing):
 
     @action(covers=["admin user add", "admin user remove", "s3 revokesecret", "GetS3Secret", "RevokeS3Secret"])
     def replace_user(self, choice: random.Random) -> None:
-        """The new user of that name revives no credential of the old one."""
+        """Removes a user and adds one of the same name, which must revive no credential of the old user."""
         user = choice.choice(USERS)
         words, facts = choice.choice([(["admin", "user", "remove"], [f"the permission of {user}"]), (["s3", "revokesecret", "-y", "-u"], [])])
         with self.lock:
@@ -226,7 +228,7 @@ class Credentials(Issuing):
 
     @action(weight=2, covers=["admin apply"])
     def state_permission(self, choice: random.Random) -> None:
-        """What the file states is the result, also if that is nothing."""
+        """Sets a permission with `admin apply`. The result must be what the file states, even if the file states an empty list."""
         with self.lock:
             user, value = self.existing_user(choice), choice.choice([ABSENT, PRESENT])
             fields = {"groups": [GROUP] * value} if user == "erin" else {"policies": {"reads": reading(f"/{BUCKET}/*")} if value else {}}
@@ -252,7 +254,9 @@ class Credentials(Issuing):
 
     @action(weight=2, covers=["admin apply"])
     def rotate_by_file(self, choice: random.Random) -> None:
-        """The key stays limited or disabled. The file would recreate one that was removed."""
+        """Changes the secret of a key with `admin apply`. A limited or disabled key must stay so.
+
+        Only an existing key is chosen, because the file would recreate a removed one."""
 
         def exists(key: Signer) -> bool:
             return all(self.ledger.possible(fact) == key.conditions[fact] for fact in (key.name, f"the user {key.principal}"))
@@ -316,7 +320,7 @@ class Credentials(Issuing):
 
     @action()
     def ask_for_key(self, choice: random.Random) -> None:
-        """Limited and temporary credentials get none."""
+        """Checks that limited and temporary credentials cannot create an access key."""
         signers = {it.name: it for it in self.signers if it.is_limited or isinstance(it.client, Session)}
         signer = signers[pick(choice, signers)]
         if form(signer.client, "CreateAccessKey").status == 200:
@@ -324,7 +328,7 @@ class Credentials(Issuing):
 
     @action(covers=[*(" ".join(["admin", *words.split()[:2]]) for words, *_ in LISTINGS), "ListS3Users"])
     def review(self, choice: random.Random) -> None:
-        """A listing has what exists, and nothing that was removed."""
+        """Checks that a listing shows what exists, and nothing that was removed."""
         words, text, *facts = choice.choice(LISTINGS)
         began, printed = time.monotonic(), b""
         with contextlib.suppress(Refused):
@@ -334,7 +338,7 @@ class Credentials(Issuing):
 
 
 class NamedPolicies(Issuing):
-    """Fay reads through her own attachment, Gus through his group's, and both through that of a role."""
+    """One named policy with three attachments: to the user Fay, to the group of Gus, and to a role that both can assume."""
 
     # The last release has no named policies.
     NAME, CHANCE, NEEDS, EXCLUDES = "named-policies", 0.12, ("access-control",), ("upgrade",)
@@ -400,7 +404,7 @@ class NamedPolicies(Issuing):
 
     @action(covers=["admin named-policy remove"])
     def replace_policy(self, choice: random.Random) -> None:
-        """It cannot be removed while it is attached, and the next one of its name is attached to nothing."""
+        """Removes the policy and sets it again. The removal must fail while the policy is attached, and the new policy has no attachments."""
         with self.lock:
             for holder in choice.sample(self.HOLDERS, choice.choice([2, 3, 3])):
                 with contextlib.suppress(Inapplicable):

@@ -15,13 +15,13 @@ from tests.simulation.oracle.status import REPAIR_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import SPARE, Procedure
 
-# Each takes many minutes.
+# A run has few of the long procedures, because each takes many minutes.
 LONG_PROCEDURES_MAX = 2
 
 
 class Datanodes(Procedure):
     NAME, CHANCE = "datanodes", 0.1
-    # A second machine would lose data.
+    # With `damage`, a second machine would lose data.
     EXCLUDES = ("damage",)
 
     @staticmethod
@@ -65,13 +65,13 @@ class Datanodes(Procedure):
     @action(weight=2, covers=["admin datanode maintenance", "admin datanode recommission"])
     def maintain(self, choice: random.Random) -> None:
         name = self.choose_for_long(choice)
-        # Erasure coding needs five in service.
+        # A spare datanode is added first, because erasure coding needs five in service.
         if len(self.site.datanodes) == 5:
             self.add(choice)
         self.drain(choice, name, "maintenance", "IN_MAINTENANCE")
 
     def drain(self, choice: random.Random, name: str, command: str, state: str) -> None:
-        """Often SCM restarts or a fault comes meanwhile, or the operator cancels it."""
+        """Drains a datanode and recommissions it. Meanwhile SCM often restarts or a fault occurs, and sometimes the operator cancels early."""
         with self.run.disturbance(f"{command} ({name})", latency.WRITE_SECONDS):
             for _ in range(choice.choice([1, 2])):
                 self.admin("datanode", command, self.site.host(name))
@@ -98,7 +98,9 @@ class Datanodes(Procedure):
             self.await_state(name, "IN_SERVICE")
 
     def keys_that_need(self, name: str, state: str) -> list[Json]:
-        """A degraded pipeline of the others leaves containers under-replicated that the drained datanode never had."""
+        """The keys that are damaged or under-replicated because the drained datanode is down.
+
+        Containers that it never had do not count, because a degraded pipeline of the other datanodes can leave them under-replicated."""
         stored = {int(file.stem) for file in self.site.drives[machine_of(name)].point.rglob("metadata/*.container")}
 
         def lacks_its_replica(key: Json) -> bool:
@@ -108,7 +110,7 @@ class Datanodes(Procedure):
 
     @action(weight=3)
     def replace_disk(self, choice: random.Random) -> None:
-        """The data disk, the metadata disk, or all disks. Keys with replication factor 1 would be lost."""
+        """Replaces the data disk, the metadata disk or all disks of a datanode, unless keys with replication factor 1 would be lost."""
         site, name, lost = self.site, self.choose_for_long(choice), choice.choice(["data", "data", "metadata", "all"])
         self.await_replicas()
         self.expect_errors([name], ["has been lost and cannot be recreated"])
@@ -136,7 +138,7 @@ class Datanodes(Procedure):
 
     @action(covers=[f"admin datanode diskbalancer {it}" for it in ("start", "update", "stop", "report")])
     def add_disk(self, choice: random.Random) -> None:
-        """The disk balancer may go on beside the next steps."""
+        """Adds a disk to a datanode and starts the disk balancer, which may keep running during the next steps."""
         self.begin()
         site, name = self.site, choice.choice(self.site.datanodes)
         if name not in self.second_disks:

@@ -21,13 +21,14 @@ from tests.simulation.outcomes import Inapplicable
 
 FAILED_DATABASES = ("unrecoverable write error in om.db", "container.db: the database is closed after an error")
 IO_ERRORS = ("Input/output error", "Read-only file system", "container unhealthy", *FAILED_DATABASES, *logs.VOLUME_FAILED)
-# Of one slow or frozen disk.
+# One slow or frozen disk may delay a request by this many seconds.
 SLOW_DISK_SECONDS = 5
-# An election and a request take at most so many syncs, one after the other.
+# An election and a request together need at most this many syncs in a row.
 SYNCS_PER_REQUEST_MAX = 40
-# Before a crashed OM opens its ports: about 20, and two for each table that RocksDB recovers from its log. Other daemons take fewer.
+# A crashed OM needs at most this many syncs before it opens its ports: about 20, and two for each table that RocksDB recovers from its log. Other
+# daemons need fewer.
 SYNCS_PER_START_MAX = 60
-# Of each sync. A few in a row outlast the shortest timeouts, but one does not look like a frozen disk.
+# The duration of each sync on slow storage. A few in a row outlast the shortest timeouts, but one does not look like a frozen disk.
 SLOW_STORAGE_SECONDS = 0.3
 # With less free space, a daemon reports its disk as full.
 FULL_BYTES = 64 << 20
@@ -51,7 +52,9 @@ class Disks(Fault):
 
     @action(weight=1.5)
     def slow_down_all(self, choice: random.Random) -> None:
-        """As on shared storage. Meanwhile the daemons of one machine, of a service or of the cluster crash, and have to recover."""
+        """Slows all disks down, as can happen on shared storage.
+
+        Meanwhile the daemons of one machine, of a service or of the whole cluster crash, and have to recover on the slow disks."""
         everything = [name for name in self.site.processes if name not in self.site.gateways]
         crashed = choice.choice([self.choose_disk(choice)[1], self.choose_group(choice), everything])
         with self.slow_storage(SLOW_STORAGE_SECONDS) as stall:
@@ -61,11 +64,11 @@ class Disks(Fault):
                 time.sleep(choice.uniform(0, 10))
                 self.start_again(crashed, choice)
                 crash.recovery += self.await_start(crashed, SYNCS_PER_START_MAX * SLOW_STORAGE_SECONDS)
-            # A request that still waits then is too late.
+            # The disks stay slow until the time limit of every request has passed, so that a recovery that needs fast disks is noticed.
             time.sleep(crash.recovery + stall + 2 * UNDISTURBED_SECONDS_MAX)
 
     def await_start(self, names: list[str], seconds: float) -> float:
-        """A daemon is away until it is ready. Waits for that at most `seconds`, and returns how many of them are left."""
+        """Waits for at most `seconds` until the daemons are ready, since they count as absent until then. Returns the seconds that are left."""
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0:
             with contextlib.suppress(RuntimeError):
@@ -76,7 +79,7 @@ class Disks(Fault):
 
     @contextlib.contextmanager
     def slow_storage(self, sync_seconds: float) -> Iterator[float]:
-        """Yields by how much it may delay a request."""
+        """Slows all disks down during the block, and yields by how many seconds that may delay a request."""
         with self.run.disturbance(f"syncs of {sync_seconds} s", stall := SYNCS_PER_REQUEST_MAX * sync_seconds, recovery=stall, kind="disk"):
             for disk in self.site.drives.values():
                 disk.slow(sync_seconds)
@@ -115,7 +118,7 @@ class Disks(Fault):
 
 
 class Damage(Fault):
-    """It stays on one machine of several, since three replicas promise no more."""
+    """Disks that fail or corrupt data. All damage of a run stays on one machine, because three replicas are not promised to survive more."""
 
     NAME, CHANCE = "damage", 0.2
     machine = ""
@@ -132,7 +135,7 @@ class Damage(Fault):
 
     @action(weight=3)
     def fail(self, choice: random.Random) -> None:
-        """Whoever repairs a disk after a long failure restarts its daemons."""
+        """Makes a disk return errors. After a long failure the daemons are restarted, as an operator would do after repairing the disk."""
         names, disk, seconds = self.victims(choice), self.site.drives[self.machine], duration(choice)
         errors = choice.choice([(0, 0, errno.EIO), (0, errno.EIO, 0), (errno.EIO,) * 3, (0, errno.EROFS, errno.EROFS)])
         self.expect_errors(names, [*IO_ERRORS, "every volume of hdds.datanode.dir has failed"])
@@ -159,11 +162,11 @@ class Damage(Fault):
 
     @action()
     def corrupt_metadata(self, choice: random.Random) -> None:
-        """The daemons start with a flipped bit in a Raft log or a RocksDB table, and must not use it. Then the file is repaired."""
+        """Starts the daemons with a flipped bit in a Raft log or a RocksDB table. They must not use the corrupt data. Then the file is repaired."""
         names, point = self.victims(choice), self.site.drives[self.machine].point
         with self.hitting("corrupt metadata", names, kind="corruption"):
             self.site.crash(*names)
-            # A damaged last entry of an open segment looks like one that was never finished.
+            # Open segments are left out, because a damaged last entry in one looks like an entry that was never finished.
             files = [file for file in sorted(point.rglob("*")) if re.fullmatch(r"log_\d+-\d+|\d+\.sst", file.name) and file.stat().st_size]
             if files:
                 file = choice.choice(files)

@@ -16,7 +16,7 @@ CONNECT_SECONDS = 10
 
 
 class ProbingConnection(http.client.HTTPConnection):
-    """Fails when its server's machine is silent. TCP's back-off would make it wait long after the silence has ended."""
+    """A connection that fails when its server's machine is silent. Otherwise TCP's back-off would make it wait long after the silence."""
 
     def connect(self) -> None:
         super().connect()
@@ -31,7 +31,8 @@ class DatanodeClient(ObjectStore):
 
 class EmbeddedS3(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "embedded-s3", 0.15, ("objects",), {"ozonide.s3.embedded": "true"}
-    # The last release has no such gateway, and one with a wrong clock has to reject every signature. The others give each gateway its own settings.
+    # The last release has no embedded gateway, and a gateway with a wrong clock has to reject every signature. `other-settings` and `site-guards`
+    # give each gateway its own settings.
     EXCLUDES = ("upgrade", "clocks", "other-settings", "site-guards")
 
     def start(self) -> None:
@@ -39,7 +40,7 @@ class EmbeddedS3(Feature):
 
     @action(weight=3)
     def use(self, choice: random.Random) -> None:
-        """No load balancer leads the client away from a failed machine, so any fault may fail its request."""
+        """Sends a request to the gateway of one datanode. Any fault may fail it, because no load balancer avoids a failed machine."""
         if not (running := [name for name in self.site.datanodes if name in self.site.processes]):
             raise Inapplicable
         objects = copy.copy(self.run.feature(Objects))

@@ -52,7 +52,7 @@ class ErasureCoding(Objects):
 
     @action(weight=2, covers=["sh key rewrite"])
     def rewrite(self, choice: random.Random) -> None:
-        """It gives way to any other change of the key, also to a conversion."""
+        """Rewrites a key with another replication config. The rewrite must give way to any other change of the key, even to a conversion."""
         key = self.choose_source(choice)
         words = ["sh", "key", "rewrite", f"/s3v{key.name}", *choice.choice(CONFIGS)]
         with self.storing():
@@ -61,7 +61,7 @@ class ErasureCoding(Objects):
         self.read(key)
 
     def verify(self) -> None:
-        """Without faults and clients, a conversion leaves out no key."""
+        """Also converts each bucket once more. Without faults and other clients, the conversion must leave out no key."""
         super().verify()
         for bucket, keys in self.buckets.items():
             self.cancel(bucket)

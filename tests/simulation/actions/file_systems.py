@@ -1,4 +1,4 @@
-"""The interfaces through which the features of files reach the cluster. A plan with one of the gateways uses it for all of them."""
+"""The interfaces through which the features for files reach the cluster. If a plan has a gateway, all of these features use it."""
 
 import random
 from collections.abc import Iterable
@@ -23,7 +23,7 @@ SECOND_GATEWAY = "hdfs8"
 
 
 def hdfs_clients(run: Run, users: Iterable[str]) -> dict[str, Hdfs]:
-    """Empty unless the plan has `ozone hdfs`."""
+    """An `hdfs://` client for each user, or none if the plan has no `ozone hdfs`."""
     hosts = [run.site.host(name) for name in run.site.gateways if kind(name) == "hdfs"]
     return {user: Hdfs(run, lambda: hosts, UNDISTURBED_SECONDS_MAX, user) for user in users if hosts}
 
@@ -43,7 +43,10 @@ class FileSystems(Feature):
         self.readers = [it.read for it in self.clients] + ([self.read_object] if self.hosts("s3g") else [])
 
     def embedded_limit(self, began: float) -> float:
-        """Without a gateway in between, Hadoop's own timeouts and pauses add to a fault. A connection to a former address stays silent."""
+        """The time limit of a request when the OMs and datanodes serve hdfs:// themselves.
+
+        Without a gateway in between, Hadoop's own timeouts and pauses add to a fault. A change of address counts for the rest of the run, because
+        a connection to the former address stays silent."""
         latency = self.run.latency
         if latency.since(began, "hang", "pause", "power", "network", "disk") or latency.since(0, "address"):
             return SILENCE_SECONDS_MAX
@@ -56,7 +59,7 @@ class FileSystems(Feature):
         return self.hosts("hdfs") + (self.hosts("om") if self.is_embedded else [])
 
     def had_spare_gateway(self, began: float) -> bool:
-        """Whether only the machine of one of two HDFS gateways was disturbed since then."""
+        """Whether only the machine of one of two HDFS gateways has been disturbed since `began`."""
         machines = {machine for it in self.run.latency.since(began) for machine in it.machines or [""]}
         gateways = {machine_of(name) for name in self.site.gateways if kind(name) == "hdfs"}
         return bool(machines) and machines < gateways
@@ -71,7 +74,7 @@ class FileSystems(Feature):
         return response.body
 
     def empty_bucket(self, bucket: str) -> bool:
-        """Deletes its snapshots and entries. Returns whether it exists, since a restore may have lost it."""
+        """Deletes the snapshots and entries of a bucket. Returns False if the bucket does not exist, since a restore may have lost it."""
         if bucket.removeprefix(f"{VOLUME}/") not in self.ofs.listing(VOLUME):
             return False
         for name in self.ofs.listing(f"{bucket}/.snapshot"):

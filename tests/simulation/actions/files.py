@@ -22,11 +22,11 @@ from tests.simulation.outcomes import Failed, Inapplicable, Violation
 NAMES = ("a", "ab", "c")
 PATHS = [*NAMES, *(f"{parent}/{name}" for parent in NAMES for name in NAMES)]
 SIZE_WEIGHTS = {0: 5, 100: 50, 20_000: 35, 300_000: 9, 6_000_000: 1}
-# An hsync of up to one chunk appears whole.
+# Data up to this size appear atomically, because an hsync of up to one chunk appears whole.
 ATOMIC_BYTES_MAX = 300_000
-# The check takes exponential time in this number.
+# The number of concurrent calls is limited, because the time of the linearizability check is exponential in it.
 CALLS_MAX = 4
-# The deleting service has a round every 30 s.
+# Deleted snapshots must be purged within this time. The deleting service runs every 30 s.
 PURGE_SECONDS_MAX = 300
 
 
@@ -43,23 +43,25 @@ class Bucket(Linearizer):
     def __init__(self, name: str) -> None:
         super().__init__(name)
         self.calls = 0
-        # After a failed change or a restore, any file may be left open, and another bucket takes the changes.
+        # After a failed change or a restore, any file may have been left open. The bucket is then only read, and a new one gets the changes.
         self.is_retired = False
-        # When a restore of a snapshot has ended, of which any part may be lost.
+        # When the last restore from a snapshot ended. A restore of the OM to an earlier time may undo any part of it.
         self.restored = -math.inf
 
     def path(self, name: str) -> str:
         return tree.inside(self.name, name)
 
     def choose(self, choice: random.Random, suits: Callable[[Tree, str], bool] = dict.__contains__) -> str:
-        """Mostly a path that suits the call."""
+        """Chooses a path, usually one that `suits` the call."""
         found = tree.below(self.guess(), "")
         suitable = [path for path in sorted({*found, *PATHS}) if path and suits(found, path)]
         return choice.choice(suitable if suitable and choice.random() < 0.85 else PATHS)
 
     @contextlib.contextmanager
     def turn(self, is_alone: bool = False) -> Iterator[None]:
-        """A call is alone if it takes a lease, of which `tree` knows nothing, or if it is a command of many requests."""
+        """Waits until the bucket admits another call.
+
+        A call must run alone if it takes a lease, which `tree` does not model, or if it is a command that sends many requests."""
         share, end = CALLS_MAX if is_alone else 1, time.monotonic() + 1
         while self.calls + share > CALLS_MAX:
             if time.monotonic() > end:
@@ -111,11 +113,11 @@ class Files(Feature):
         self.run.load("files", 2, self.any_call)
 
     def meet_disturbance(self) -> None:
-        """A retry that is applied twice shows only if such a call is in progress."""
+        """Starts a rename as the disturbance begins, because a retry that is applied twice shows only if such a call is in progress."""
 
         def rename() -> None:
             bucket, choice = self.bucket(), random.Random(time.monotonic())
-            # Before the burst: without acknowledgements, only the first request on a connection arrives.
+            # The rename must precede the burst, because without acknowledgements only the first request on a connection arrives.
             time.sleep(choice.uniform(0, 0.002))
             found = bucket.guess()
             if moves := [(path, to) for path in PATHS if path in found for to in PATHS if is_free(found, to) and dirname(to) != path]:
@@ -126,7 +128,7 @@ class Files(Feature):
             self.run.spawn("files at a fault", rename)
 
     def bucket(self) -> Bucket:
-        """The one that takes the changes."""
+        """The bucket that currently gets the changes. If the last one is retired, this creates another."""
         if not self.buckets or self.buckets[-1].is_retired:
             self.buckets.append(bucket := Bucket(f"{VOLUME}/files-{len(self.created)}"))
             self.created.append(bucket.name)
@@ -172,7 +174,8 @@ class Files(Feature):
         def has_no_file(found: Tree) -> bool:
             return tree.is_directory(found, path) and all(it is None for it in tree.below(found, path).values())
 
-        # An object takes the name of an implicit directory without files, and `tree` does not know which ones are implicit.
+        # An object may take the name of an implicit directory without files. That case is skipped, because `tree` does not know which directories are
+        # implicit.
         steps = (tree.open_new, path, True), (tree.commit, path, True, data)
         bucket.change(put, *steps, is_alone=tree.is_directory(bucket.guess(), path), unless=has_no_file)
 
@@ -196,7 +199,7 @@ class Files(Feature):
     @action(weight=2, covers=["ChangeInode"])
     def concat(self, choice: random.Random) -> None:
         bucket = self.bucket()
-        # Restored files can share blocks, and are then rejected.
+        # Files that were restored from a snapshot can share blocks, and concat rejects such files.
         if not self.systems.gateways or bucket.restored > 0:
             raise Inapplicable
         client, path = choice.choice(self.systems.gateways), bucket.choose(choice, tree.is_file)
@@ -212,7 +215,7 @@ class Files(Feature):
     def rename(self, choice: random.Random) -> None:
         bucket, client = self.bucket(), choice.choice(self.systems.clients)
         path, to = bucket.choose(choice), bucket.choose(choice, choice.choice([is_free, is_free, dict.__contains__]))
-        # The interfaces disagree on whether it succeeds to leave a path where it is.
+        # Renames that would leave the path where it is are skipped, because the interfaces disagree on whether they succeed.
         if to not in (path, dirname(path)):
             perform, step = choice.choice([(client.rename, tree.rename), (client.replace, tree.replace)])
             bucket.change(lambda: perform(bucket.path(path), bucket.path(to)), (step, path, to))
@@ -298,7 +301,7 @@ class Files(Feature):
             bucket.check(perform, step, is_read=True)
 
     def any_path(self, choice: random.Random, suits: Callable[[Tree, str], bool]) -> tuple[Bucket, str]:
-        """Also in snapshots and in retired buckets."""
+        """Chooses a bucket and a path to read, including paths in snapshots and in retired buckets."""
         bucket = choice.choice(self.buckets) if self.buckets and choice.random() < 0.2 else self.bucket()
         found = bucket.guess()
         return bucket, choice.choice([choice.choice(PATHS), *(path for path in found if suits(found, path))])
@@ -325,7 +328,7 @@ class Files(Feature):
             self.run.spawn("files after a restore", lambda bucket=bucket: self.verify_retired(bucket))
 
     def verify_retired(self, bucket: Bucket) -> None:
-        """As soon as the calls that have waited through a restore have ended: the next restore could hide what they have done."""
+        """Verifies a bucket as soon as the calls that waited through a restore have ended, because the next restore could hide their effects."""
         while bucket.calls:
             time.sleep(1)
         self.verify_directory(bucket, "", random.Random(bucket.name))

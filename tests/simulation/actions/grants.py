@@ -17,14 +17,14 @@ OWNER, GUESTS = "alice", ("bob", "carol")
 CANNED_ACLS: dict[str, Set[str]] = {"private": set(), "public-read": EVERYBODY, "authenticated-read": set(USERS)}
 BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 CACHE_SECONDS = 1
-# A private object in each directory, which never changes. Its readers are those whom the policy admits.
+# Each directory has a private object of this name, which never changes. Its readers show whom the bucket policy admits.
 WITNESS = "witness"
 KEEPS_ACLS = b"<OwnershipControls><Rule><ObjectOwnership>BucketOwnerPreferred</ObjectOwnership></Rule></OwnershipControls>"
 TAGS = b"<Tagging><TagSet><Tag><Key>case</Key><Value>confidential</Value></Tag></TagSet></Tagging>"
 
 
 class Grants(Sharing):
-    """In half of the seeds with a single account, the bucket keeps its ACLs enabled."""
+    """Alice's shared bucket. In half of the seeds with a single account, it keeps its ACLs enabled."""
 
     NAME, CHANCE, VOLUME = "grants", 0.18, "s3v"
     NEEDS = ("access-control", "users")
@@ -43,7 +43,8 @@ class Grants(Sharing):
             self.s3(OWNER, "PUT", path, bytes(next(self.lengths)), self.upload_headers(choice))
 
     def put_policy(self, rules: Sequence[tuple[str, str, str]]) -> None:
-        """A rule for reading has an effect, a principal and a directory. Carol may always write, and Bob never."""
+        """Sets the bucket policy. Each rule is about reading, and has an effect, a principal and a directory. Carol may always write, and Bob
+        never."""
         arn = f"arn:aws:s3:::{self.NAME}"
         statements = [{"Effect": "Allow", "Principal": {"AWS": "carol"}, "Action": ["s3:PutObject*", "s3:DeleteObject"], "Resource": f"{arn}/*"}]
         for effect, principal, directory in rules:
@@ -52,7 +53,7 @@ class Grants(Sharing):
 
     @property
     def is_account(self) -> bool:
-        """The switch takes turns with the actions on this bucket."""
+        """Whether the cluster is a single account. This cannot change during an action, because the switch takes a turn on this bucket too."""
         return self.run.feature(AccessControl).is_account
 
     @property
@@ -83,7 +84,7 @@ class Grants(Sharing):
         return Change([path], {content}, admitted, sets_permission=True, denies={path: EVERYBODY - admitted})
 
     def of_restore(self, snapshot: str, roots: Sequence[str], deletes: bool) -> Change:
-        """A public ACL has no effect in a snapshot, but regains it."""
+        """A public ACL has no effect in a snapshot, but takes effect again when its object is restored."""
         has_public_policy = any(ANONYMOUS in self.view[f"{directory}/{WITNESS}"].readers for directory in DIRECTORIES)
         return Change(roots, contents(self.view, snapshot), set(USERS) if self.blocks_public_acls() and not has_public_policy else EVERYBODY)
 
@@ -116,7 +117,7 @@ class Grants(Sharing):
             allowed, denied = ({name for effect, name, where in rules if (effect, where) == (it, directory)} for it in ("Allow", "Deny"))
             for root in [directory, *(f"{SNAPSHOTS}/{name}/{directory}" for name in self.snapshots())]:
                 denies |= {root: denied, f"{root}/{WITNESS}": set() if "*" in allowed else EVERYBODY - allowed}
-        # The guests also gain by the end of a Deny.
+        # Any guest may gain access, because the new policy can drop a Deny.
         gainers = EVERYBODY if any(principal == "*" for _, principal, _ in rules) else set(GUESTS)
         with self.survey.changing(
             f"the policy becomes {rules}", Change(EVERYWHERE, ANY_CONTENT, gainers, denies=denies, cache_seconds=CACHE_SECONDS)
@@ -134,7 +135,7 @@ class Grants(Sharing):
 
     @action()
     def copy_tags(self, choice: random.Random) -> None:
-        """Nothing allows Carol to read tags, which a single account demands for a copy."""
+        """Lets Carol copy a tagged object. A single account must refuse that, because no policy allows her to read the tags."""
         with self.survey.turn() as view, self.run.within_one_history():
             source = pick(choice, (it for it in PATHS if it in view and self.reads("carol", it)))
             path, is_account = pick(choice, (it for it in PATHS if it != source)), self.is_account

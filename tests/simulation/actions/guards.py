@@ -1,4 +1,4 @@
-"""The cluster's guards: the single account comes and goes, and daemons restart with other settings (docs/s3/users.md)."""
+"""The cluster's guards: the single account is enabled and disabled, and daemons restart with other settings (docs/s3/users.md)."""
 
 import contextlib
 import json
@@ -20,9 +20,9 @@ from tests.simulation.sharing import EVERYWHERE
 from tests.simulation.site import kind
 
 (SETTING,) = AccessControl.SETTINGS
-# These may leave the cluster below the feature level of guards.
+# These features may leave the cluster below the feature level that guards need.
 OLDER_LEVELS = ("upgrade", "levels")
-# They name nobody whom an oracle watches.
+# The environments with which daemons restart. They name no user whom an oracle watches.
 VARIABLES = (
     {},
     {"OZONIDE_SINGLE_ACCOUNT": "true"},
@@ -32,7 +32,9 @@ VARIABLES = (
 
 
 class SingleAccount(MeetingFaults):
-    """Half of the seeds begin as a single account, and all spend most of their time so. The switch changes access only in Alice's bucket."""
+    """Switches the single account on and off, which changes access only in Alice's bucket.
+
+    Half of the seeds begin as a single account, and all seeds spend most of their time as one."""
 
     NAME, CHANCE, ORDER = "single-account", 0.15, AccessControl.ORDER
     NEEDS, PREFERS = (AccessControl.NAME,), (Grants.NAME,)
@@ -45,7 +47,7 @@ class SingleAccount(MeetingFaults):
             self.store(True)
 
     def verify(self) -> None:
-        """So each upgrade is followed by the switch."""
+        """Finishes any upgrade and then enables the single account, so that the switch is tested after each upgrade."""
         if Upgrade.NAME in self.run.features:
             self.run.feature(Upgrade).verify()
         if self.grants:
@@ -71,7 +73,7 @@ class SingleAccount(MeetingFaults):
         self.guards.known_mode = enables if roll_backs == self.run.roll_backs else None
 
     def turn(self, enables: bool) -> None:
-        """Enabling only takes access, disabling only gives it, and the dry run says whose."""
+        """Switches the single account. Enabling may only take access away, disabling may only give it, and the dry run must say whose."""
         if not (grants := self.grants):
             return self.store(enables)
         with grants.survey.turn() as before, self.run.within_one_history():
@@ -89,7 +91,7 @@ class SingleAccount(MeetingFaults):
             if not self.has_level():
                 return self.try_below_level()
             if self.guards.known_mode is None:
-                # The last request may still take effect.
+                # The last switch has an unknown result, and may still take effect until the cluster has recovered.
                 self.run.await_recovery()
             if was_account := self.checked_mode():
                 self.turn(False)
@@ -97,7 +99,7 @@ class SingleAccount(MeetingFaults):
                 self.turn(True)
 
     def try_below_level(self) -> None:
-        """An OM that may lead would not enforce it."""
+        """Checks that the guard cannot be enabled at a lowered feature level, where an OM that may become the leader would not enforce it."""
         if Levels.NAME not in self.run.features or not (level := self.run.feature(Levels).lowered_to):
             raise Inapplicable
         with contextlib.suppress(Refused):
@@ -106,7 +108,7 @@ class SingleAccount(MeetingFaults):
 
     @action(weight=2)
     def take_over(self, choice: random.Random) -> None:
-        """Bob may manage a bucket name of his own and the ACL of Alice's bucket. Neither a link nor a new owner must give him her data."""
+        """Lets Bob manage a bucket name of his own and the ACL of Alice's bucket. Neither a link nor a change of owner may give him her data."""
         link = f"{self.NAME}-{choice.randrange(10**9)}"
         rights = [("s3:*", f"{link}*"), ("s3:PutBucketAcl", Grants.NAME)]
         statements = [{"Effect": "Allow", "Action": name, "Resource": f"arn:aws:s3:::{resource}"} for name, resource in rights]
@@ -126,7 +128,7 @@ class SingleAccount(MeetingFaults):
 
 
 class OtherSettings(Procedure):
-    """The surveys of the other features follow each restart, and find whatever somebody has gained."""
+    """Restarts daemons with other settings. The surveys of the other features follow each restart, and find any access that a user has gained."""
 
     NAME, CHANCE = "other-settings", 0.12
     NEEDS, PREFERS, EXCLUDES = ("truth", AccessControl.NAME), (SingleAccount.NAME, Grants.NAME), OLDER_LEVELS
@@ -139,7 +141,7 @@ class OtherSettings(Procedure):
         for name in choice.sample(names, len(names)):
             self.run.await_recovery()
             self.truth.await_clean_status()
-            # An explicit `false` would open a gateway, as the manual says.
+            # A gateway never gets an explicit `false`, because the manual says that this opens it.
             value = choice.choice([None, None, "true" if name in gateways else "false"])
             kept = {key: it for key, it in read_site(site.root / "conf" / name).items() if key != SETTING}
             with self.without("restart", name):

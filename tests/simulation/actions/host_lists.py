@@ -23,7 +23,9 @@ RULES: dict[str, object] = {
 
 
 def may_impersonate(om_host: str, real_user: str) -> bool:
-    """Raises `OSError` without a response. The rule is checked before the call, which names no method."""
+    """Whether the OM lets `real_user` act for Alice. Raises `OSError` if there is no response.
+
+    The call need not name a real method, because the OM checks the rule first."""
     frame = rpc.NameService(list, real_user, random.Random(0), print).frame
     context, call = frame(rpc.CONTEXT_CALL, -1, {2: {1: "alice", 2: real_user}, 3: rpc.PROTOCOL}), frame(0, 0, {1: "none", 2: rpc.PROTOCOL, 3: 1}, {})
     with contextlib.closing(Connection((om_host, OM_PORT), TIMEOUT_SECONDS)) as connection:
@@ -33,7 +35,7 @@ def may_impersonate(om_host: str, real_user: str) -> bool:
 
 
 class HostLists(Feature):
-    """The other clients notice if a check stalls its OM."""
+    """Keeps the OMs checking host lists. If a check stalls an OM, the clients of the other features notice."""
 
     NAME, CHANCE, PREFERS, EXCLUDES = "host-lists", 0.06, ("names",), ("secure",)
     SETTINGS = RULES

@@ -1,4 +1,4 @@
-"""The read-only commands, beside everything else. None may panic or hang, and without a disturbance each has to succeed."""
+"""The read-only commands, run during everything else. None may panic or hang, and without a disturbance each has to succeed."""
 
 import json
 import random
@@ -74,7 +74,7 @@ CONTAINER_LOGS = {
     "debug log container duplicate-open": "--db={database}",
 }
 TABLES = {"om": ("keyTable", "fileTable", "openFileTable", "deletedTable", "snapshotInfoTable"), "scm": ("containers", "pipelines", "deletedBlocks")}
-# A segment can be read while it is written, and an open replica cannot be exported.
+# These errors are expected, because a segment may be read while it is being written, and an open replica cannot be exported.
 REFUSALS = re.compile(r"log_inprogress.*(is torn|No such file)|export.*(OPEN|CLOSING)", re.DOTALL)
 
 
@@ -85,7 +85,7 @@ class Inspection(Feature):
         self.run.ozone("fs", "-mkdir", "-p", KEY.rsplit("/", 1)[0])
         self.run.ozone("fs", "-put", "-", KEY, input=bytes(100_000))
         self.container = json.loads(self.run.ozone("sh", "key", "info", KEY))["ozoneKeyLocations"][0]["containerID"]
-        # The OM writes the key to its database.
+        # The OM needs a moment to flush the key to its database, which the offline commands read.
         time.sleep(1)
 
     def inspect(self, choice: random.Random, name: str | None, commands: dict[str, str], **values: object) -> None:
@@ -119,7 +119,7 @@ class Inspection(Feature):
         self.inspect(choice, None, dict(choice.sample(list(ONLINE.items()), 3)), web=web)
 
     def choose_daemon(self, choice: random.Random, names: list[str]) -> str:
-        """A fault of its machine would hit the command too."""
+        """Chooses the daemon on whose machine a command runs. No fault may be in progress, because it could hit the command too."""
         if self.run.faulty_machines:
             raise Inapplicable
         return choice.choice(names)

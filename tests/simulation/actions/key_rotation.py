@@ -51,7 +51,7 @@ class KeyRotation(Procedure):
 
     @action(weight=4, covers=["admin scm rotate", "admin om fetch-key", "admin cert clean", "RefetchSecretKey"])
     def rotate_signing_key(self, choice: random.Random) -> None:
-        """Tokens of the old key and of the new one have to work."""
+        """Rotates the key that signs tokens. The tokens of both the old and the new key must work afterwards."""
         self.on("scm1", f"-Dozonide.login.principal=scm/{self.site.host('scm1')}", "admin", "scm", "rotate", "--force")
         self.admin(*choice.choice([("om", "fetch-key"), ("cert", "clean")]))
 

@@ -21,9 +21,9 @@ from tests.simulation.site import GATEWAY_DIGIT
 GATEWAYS = (f"s3g{GATEWAY_DIGIT}", "s3g9")
 BUCKETS = {"keys-obs": "obs", "keys-fso": "fso"}
 RACERS = 3
-# The checker's work grows exponentially with the calls that are in progress or have failed, so further ones get other keys.
+# The checker's work grows exponentially with the calls that are in progress or have failed, so further calls go to another group of keys.
 PENDING_MAX = 5
-# About as long as a request takes.
+# Racers start within about the duration of one request, so that they overlap.
 STAGGER_SECONDS_MAX = 0.01
 
 
@@ -99,7 +99,7 @@ class Keys(Feature):
 
     @contextlib.contextmanager
     def through(self, gateway: str) -> Iterator[ObjectStore]:
-        """A fault of the other gateway excuses nothing."""
+        """Yields a client of one gateway. A fault of the other gateway excuses neither a delay nor a failure."""
         began, problem = time.monotonic(), ""
         try:
             yield ObjectStore(self.run, address=f"{self.site.host(gateway)}:{S3_PORT}")
@@ -124,7 +124,7 @@ class Keys(Feature):
         time.sleep(choice.uniform(0, STAGGER_SECONDS_MAX))
         group, content = self.group(bucket), choice.randbytes(next(self.lengths))
         name, other = choice.sample(group.names, 2)
-        # S3 promises no atomic batch, and a bucket with directories deletes key by key.
+        # Only the flat bucket gets batches, because a bucket with directories deletes key by key, and S3 promises no atomic batch.
         batch = [name, other] if BUCKETS[bucket] == "obs" else [name]
         changes = [(group.put, name, content), (group.create, name, content), (group.delete, *batch), (group.rename, name, other)]
         method, *arguments = choice.choice([*changes, (group.get, name), (group.list,)])

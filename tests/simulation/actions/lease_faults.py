@@ -16,24 +16,24 @@ from tests.simulation.clients.ofs import Ofs
 from tests.simulation.fault import AIM_SECONDS_MAX, HEARTBEAT_SECONDS, Fault
 from tests.simulation.outcomes import Failed, Inapplicable
 
-# Far shorter than a slow sync.
+# The interval is far shorter than a slow sync.
 POLL_SECONDS = 0.03
 
 
 class ClosingLeases(Fault):
-    """A lease recovery meets the closing of a container, while an hsync of the old writer waits for the disks."""
+    """A lease recovery coincides with the closing of a container, while an hsync of the old writer waits for the disks."""
 
     NAME, CHANCE, NEEDS, EXCLUDES = "closing-leases", 0.04, ("logs", "disks"), ("real-time",)
     SETTINGS = ShortGrace.SETTINGS
 
     def start(self) -> None:
         self.logs = self.run.feature(Logs)
-        # On the writer's own connection, the responses would follow those to its hsyncs.
+        # The recovery uses a second client, because on the writer's connection its responses would queue behind those to the hsyncs.
         self.rival = Ofs(self.run)
 
     @action(weight=3)
     def recover(self, choice: random.Random) -> None:
-        """The recovery stands at one of its sends until a datanode begins to close the container."""
+        """Stops the recovering client at one of its sends until a datanode begins to close the container."""
         self.run.await_recovery()
         with self.logs.taking(log := self.logs.create(self.logs.systems.ofs, choice)):
             blocks = json.loads(self.run.ozone("sh", "key", "info", log.path))["ozoneKeyLocations"]
@@ -74,11 +74,11 @@ class LastHsyncs(Fault):
 
     @action(weight=3)
     def kill_datanode(self, choice: random.Random) -> None:
-        """If it leads the pipeline, its followers do not know yet that the last hsync is committed."""
+        """Kills a datanode just after an hsync. If it leads the pipeline, its followers do not know yet that the hsync is committed."""
         logs = self.run.feature(Logs)
         with logs.taking(log := logs.create(logs.systems.ofs, choice)):
             with self.hitting("crash after an hsync", [name := self.choose_daemon(choice, self.site.datanodes)]):
-                # Other writes would bring the news.
+                # The pause lets other writes end, since they would tell the followers of the commit.
                 time.sleep(1)
                 for stream in log.streams:
                     logs.write(log, stream, choice)

@@ -17,12 +17,12 @@ BUCKET = "expiring"
 DAYS_BY_PREFIX = {"tmp/": 1, "logs/": 3, "reports/": 90}
 # The OM looks for a new day and for changed rules every minute.
 SCAN_SECONDS = 65
-# After a jump of its clock, a lone machine suspends expiry for so long.
+# After a jump of its clock, a cluster of one machine suspends expiry for this long.
 SUSPENSION_SECONDS = 600
 
 
 class ShortDays(Feature):
-    """Otherwise a run is over before a rule in days applies."""
+    """Shortens the day of lifecycle rules, because otherwise a run would be over before a rule in days applies."""
 
     NAME, CHANCE, NEEDS = "short-days", 0.15, ("lifecycle",)
     SETTINGS = {"ozonide.s3.lifecycle.day": "20s"}
@@ -35,7 +35,7 @@ class Item:
     size: int | None
     began: float
     acknowledged: float
-    # When it may expire, and when the next scan has to expire it.
+    # The item may expire from `earliest` on, and the first scan after `due` must expire it.
     earliest: float
     due: float
 
@@ -45,7 +45,7 @@ class Lifecycle(Feature):
 
     def start(self) -> None:
         self.s3, self.sizes, self.numbers = ObjectStore(self.run), Sizes(), itertools.count()
-        # By path and query.
+        # The objects and uploads by their path and query.
         self.items: dict[str, Item] = {}
         self.rules = {
             prefix: xml(Expiration=xml(Days=days), AbortIncompleteMultipartUpload=xml(DaysAfterInitiation=days))
@@ -66,7 +66,7 @@ class Lifecycle(Feature):
             else:
                 self.s3.call("PUT", path, content(size))
         now, days, day = time.monotonic(), DAYS_BY_PREFIX.get(prefix, math.inf), lifecycle_day(self.run)
-        # While the time is in doubt, new data get the latest date that may be right.
+        # While the time is in doubt, new data get the latest date that may be right, so no deadline is known for their expiry.
         is_dated = not self.run.latency.since(began - SUSPENSION_SECONDS, "clock")
         self.items[path] = Item(size, began, now, began + days * day, now + (days + 1) * day if is_dated else math.inf)
 
@@ -80,7 +80,7 @@ class Lifecycle(Feature):
 
     @action()
     def expire_by_date(self, choice: random.Random) -> None:
-        """A rule for one key, with a date in the past or in some months."""
+        """Adds a rule that expires one key at a date in the past or some months ahead."""
         if not (objects := [(path, it) for path, it in self.items.items() if it.size is not None and path.split("/", 2)[2] not in self.rules]):
             raise Inapplicable
         (path, item), days = choice.choice(objects), choice.choice([-800, -800, 200])

@@ -20,7 +20,7 @@ class Snapshot:
     name: str
     created: float
     allowed: dict[Log, list[Bounds]]
-    # The first read of a file decides.
+    # What the first read of each file has returned. All later reads must return the same.
     seen: dict[Log, bytes | None] = field(default_factory=dict)
 
 
@@ -35,7 +35,7 @@ class LogSnapshots(Feature):
 
     @action(weight=2, covers=["CreateSnapshot", "DeleteSnapshot"])
     def create(self, choice: random.Random) -> None:
-        """The first one is kept to the end."""
+        """Creates a snapshot, and deletes another if there are too many. The first snapshot is kept to the end of the run."""
         name, client, began = f"snapshot{next(self.numbers)}", choice.choice(self.systems.clients), time.monotonic()
         try:
             client.create_snapshot(BUCKET, name)
@@ -58,7 +58,7 @@ class LogSnapshots(Feature):
         self.check(choice.choice(self.snapshots), choice)
 
     def check(self, snapshot: Snapshot, choice: random.Random, is_whole: bool = False) -> None:
-        """Otherwise it reads the files that grow all the time, and one more."""
+        """Reads the files of a snapshot. Unless `is_whole` is set, it reads only those that grow all the time, and one more."""
         logs = list(snapshot.allowed)
         sample = [choice.choice(logs), *self.logs.lasting.values()]
         for log in (it for it in logs if is_whole or it in sample):

@@ -24,7 +24,8 @@ BUCKET = f"{VOLUME}/logs"
 SIZE_WEIGHTS = {1: 200, 700: 600, 5000: 180, 70_000: 19, 1_200_000: 1}
 LOGS_MAX, READERS_MAX, NAMES_MAX = 6, 3, 3
 SOFT_LIMIT_SECONDS = 60
-# A writer learns of a restore "within about 5 s": a lookup every 5 s, after one that may have waited as long for the OM.
+# A writer learns of a restore "within about 5 s". The limit is twice that, because it looks up its file every 5 s, and the previous lookup may have
+# waited as long for the OM.
 NOTICE_SECONDS = 10
 
 
@@ -33,7 +34,7 @@ class Stream:
     client: Ofs | Hdfs
     writer: Writer
     version: Version
-    # Another client may have taken its lease, or it has failed before.
+    # Whether the stream's calls may fail, because another client may have taken its lease or it has failed before.
     may_fail: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -41,13 +42,13 @@ class Stream:
 class Log(SyncedFile):
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        # A rename leads to a new name, so a reader that tries them in order cannot miss the file.
+        # All names that the file has had. A rename always leads to a new name, so a reader that tries them in order cannot miss the file.
         self.names = [name]
-        # Also those that have lost their lease and do not know it yet.
+        # The open streams, including those that have lost their lease and do not know it yet.
         self.streams: list[Stream] = []
-        # A restore, or a failed call that may still take effect, has made its name and its lease uncertain.
+        # Whether a restore, or a failed call that may still take effect, has made the log's name and lease uncertain.
         self.is_in_doubt = False
-        # Only one action at a time changes its name or its lease.
+        # Whether an action is changing the log's name or lease. Only one may do so at a time.
         self.is_taken = False
         self.is_deleted = False
 
@@ -70,7 +71,7 @@ class OpenReader:
     client: Ofs | Hdfs
     reader: Reader
     path: str
-    # What was acknowledged when it opened the file.
+    # The content that had been acknowledged when the reader opened the file.
     content: bytes
     opened: float = field(default_factory=time.monotonic)
     lock: threading.Lock = field(default_factory=threading.Lock)
@@ -84,7 +85,7 @@ class Logs(Feature):
         self.systems = self.run.feature(FileSystems)
         self.logs: list[Log] = []
         self.lasting: dict[Ofs | Hdfs, Log] = {}
-        # Other clients also leave these alone: the youngest log, and those whose writers have yet to notice a restore.
+        # Like the lasting logs, these are left alone by other clients: the youngest log, and those whose writers have yet to notice a restore.
         self.youngest: Log | None = None
         self.surviving: list[Log] = []
         self.readers: list[OpenReader] = []
@@ -118,7 +119,7 @@ class Logs(Feature):
             log.is_taken = False
 
     def any_log(self, choice: random.Random) -> contextlib.AbstractContextManager[Log]:
-        """Mostly one that is being written."""
+        """Takes a log that no other action is changing, usually one that is being written."""
         free = [log for log in self.live() if not log.is_taken and log not in (*self.lasting.values(), self.youngest, *self.surviving)]
         if not any(log.streams for log in free) and len(self.live()) < LOGS_MAX:
             free.append(self.create(choice.choice(self.systems.streaming), choice))
@@ -194,14 +195,14 @@ class Logs(Feature):
         return found
 
     def seal(self, log: Log, choice: random.Random, began: float) -> Version:
-        """After a call that has begun then, and has ended all earlier leases."""
+        """Reads the file and records its final content, after a call that began at `began` and has ended all earlier leases."""
         found = self.check(log, choice.choice(self.systems.readers))
         if found is None or began < self.restored:
             raise Inapplicable
         return log.seal(found)
 
     def contest(self, log: Log, choice: random.Random) -> None:
-        """Its writers go on while another client takes the file. Some wake up only later."""
+        """Lets the writers of a log continue while another client takes the file. Some of them write again only later."""
 
         def race(stream: Stream, own: random.Random) -> None:
             for _ in range(own.choice([0, 3, 6])):
@@ -244,7 +245,10 @@ class Logs(Feature):
 
     @action(weight=0.3, covers=["admin om list-open-files", "admin om lease recover", "ListOpenFiles"])
     def recover_abandoned(self, choice: random.Random) -> None:
-        """The command waits for no writer, so it needs an expired lease. The `hdfs://` client renews those of all its files."""
+        """Recovers an abandoned file with `admin om lease recover`.
+
+        The command waits for no writer, so the lease must have expired. The writer uses ofs://, because the `hdfs://` client renews the leases of
+        all its files."""
         with self.taking(self.create(self.systems.ofs, choice)) as log:
             for stream in list(log.streams):
                 with stream.lock:
@@ -261,10 +265,10 @@ class Logs(Feature):
 
     @action(weight=3, covers=["Append", "ChangeInode"])
     def take_over(self, choice: random.Random) -> None:
-        """Without a recovery, it gets an open file only if the lease has expired."""
+        """Reopens a log with another client. Without a lease recovery, that client gets an open file only if the lease has expired."""
         client, recovers = choice.choice(self.systems.streaming), choice.random() < 0.75
         with self.any_log(choice) as log:
-            # As in HDFS, two streams of one client differ only by their blocks.
+            # Each stream must have written something, because as in HDFS two streams of one client differ only by their blocks.
             for stream in [it for it in log.streams if isinstance(it.client, Hdfs) and not it.version.has_grown()]:
                 self.write(log, stream, choice)
             began, holders = time.monotonic(), [it for it in log.streams if not it.may_fail]
@@ -287,7 +291,7 @@ class Logs(Feature):
 
     @action(covers=["RenameKey"])
     def rename(self, choice: random.Random) -> None:
-        """Only an `hdfs://` writer follows its file."""
+        """Renames a log that no ofs:// writer has open, because only an `hdfs://` writer follows its file to the new name."""
         with self.any_log(choice) as log:
             if len(log.names) == NAMES_MAX or log.is_in_doubt or any(isinstance(it.client, Ofs) for it in log.streams):
                 raise Inapplicable
@@ -300,7 +304,7 @@ class Logs(Feature):
 
     @action(covers=["DeleteKey"])
     def delete(self, choice: random.Random) -> None:
-        """Its writer must not bring it back."""
+        """Deletes a log. A writer that still has it open must not bring it back."""
         with self.any_log(choice) as log:
             log.is_deleted, absence = True, log.propose(None)
             self.readers = [it for it in self.readers if it.path != log.path]

@@ -69,7 +69,7 @@ class Membership(Procedure):
 
     @action(weight=2, covers=["admin om decommission", "admin scm decommission"])
     def grow(self, choice: random.Random) -> None:
-        """A fourth member joins and leads for a while, sometimes because another one is down."""
+        """Adds a fourth member that leads for a while, sometimes while another member is down."""
         self.begin()
         site, service = self.site, choice.choice(["om", "om", "scm"])
         self.set_up_spare(name := f"{service}{SPARE}")

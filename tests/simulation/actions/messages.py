@@ -1,4 +1,4 @@
-"""An outage excuses a failure of `ozone-client` only if its message fits the daemons that are away."""
+"""An outage excuses a failure of `ozone-client` only if the error message fits the daemons that are down."""
 
 import contextlib
 import random
@@ -13,7 +13,7 @@ from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.site import kind
 
 BUCKET = f"{VOLUME}/messages"
-# The kinds of daemons whose faults may cause each error. Add one only after tracing it to its cause.
+# The kinds of daemons whose faults may cause each error. Add an error only after tracing it to its cause.
 CAUSES = {
     r"SCM_IN_SAFE_MODE": {"dn", "scm"},
     r"^write: .*\d+ required, \d+ of \d+ available": {"dn", "scm"},
@@ -24,7 +24,7 @@ CAUSES = {
     r"The Ozone Manager rejects writes because its database cannot be written": {"om"},
 }
 NEVER = re.compile(r"INTERNAL_ERROR|response lacks|failed to decode the Ozone Manager")
-# A client that has tried for so long may report whatever it has met last.
+# A client that has retried for this long may report whichever error it got last.
 RETRY_SECONDS = 180
 
 
@@ -45,7 +45,7 @@ class Messages(Feature):
 
     @contextlib.contextmanager
     def judged(self, operation: str) -> Iterator[None]:
-        """A restore names no daemons, and may cause any error."""
+        """Checks that an error of the block fits the faults. A disturbance that names no daemons, such as a restore, may cause any error."""
         began = time.monotonic()
         try:
             yield

@@ -25,7 +25,7 @@ READ, EXECUTE = 4, 1
 
 
 def allows(permission: Permission, user: str, bit: int) -> bool | None:
-    """`None` if it depends on the entries of an ACL."""
+    """Whether the permission grants `bit` to the user, or `None` if that depends on the entries of an ACL."""
     owner, group, others = (bool(int(digit) & bit) for digit in permission.mode.zfill(3)[-3:])
     if user == permission.owner:
         return owner
@@ -49,7 +49,7 @@ class Modes(Sharing):
             **(self.interfaces if self.admits_s3 else {}),
             "WebHDFS": lambda user, path: is_admitted(lambda: self.web(user, "GET", path, "OPEN", length=1)),
         }
-        # The gateways of hdfs:// come with that feature.
+        # There are `hdfs://` clients only if the plan has the feature `hdfs`, which starts their gateways.
         self.hdfs = hdfs_clients(self.run, [*USERS, SUPERUSER])
         self.interfaces |= {"hdfs": self.reads_blocks} if self.hdfs else {}
         self.ids: dict[str, int] = {}
@@ -96,7 +96,7 @@ class Modes(Sharing):
                     yield Violation("access: modes pass access control", f"{user} reads {path} through S3, below {guards}")
 
     def may_write(self, user: str, path: str) -> bool:
-        """Nothing stands against a path that does not exist."""
+        """Whether the user may write the path. A path that does not exist counts as writable."""
         return is_admitted(lambda: self.web(user, "GET", path, "CHECKACCESS", fsaction="-w-")) is not False
 
     def of_write(self, user: str, path: str, content: int, headers: Mapping[str, str] | None) -> Change:
@@ -106,14 +106,14 @@ class Modes(Sharing):
 
     @property
     def has_current_rules(self) -> bool:
-        """Below feature level 6, a colleague's overwrite is a new file."""
+        """Whether an overwrite keeps the file's owner and mode. Below feature level 6, a colleague's overwrite creates a new file."""
         return not any(isinstance(it, Finalization) for it in self.run.features.values())
 
     def may_create(self, user: str, path: str) -> bool:
         return self.may_write(user, posixpath.dirname(path)) and self.may_write(user, path)
 
     def of_restore(self, snapshot: str, roots: Sequence[str], deletes: bool) -> Change:
-        """A file has no more readers than in the snapshot, unless it returns into a directory that stays more open."""
+        """A restored file has no more readers than in the snapshot, unless it returns into a directory that stays more open than it was."""
         published = set()
         for directory in DIRECTORIES:
             old = f"{snapshot}/{directory}"
@@ -153,7 +153,7 @@ class Modes(Sharing):
 
     @action(weight=2, covers=["fs -chmod"])
     def change_tree(self, choice: random.Random) -> None:
-        """New files have 644, so without this few would stay private or shared."""
+        """Changes the modes of a whole directory. New files get 644, so without this action few files would be private or group-writable."""
         with self.survey.turn() as view:
             directory, mode = pick(choice, (it for it in DIRECTORIES if it in view)), choice.choice(["g+rwX,o-rw", "g+rwX,o-rw", "go-rwx"])
             change = Change([directory], ANY_CONTENT if "+" in mode else (), sets_permission=True)
@@ -186,13 +186,13 @@ class Modes(Sharing):
 
     @action(weight=2, covers=["sh key put", "ChangeInode"])
     def replace_through_temporary_file(self, choice: random.Random) -> None:
-        """As Hadoop's `-put -f` does over ofs://, which sends no mode."""
+        """Replaces a file as Hadoop's `-put -f` does over ofs://, which sends no mode."""
         with self.survey.turn() as view:
             path, content = self.live_file(choice), next(self.lengths)
             user, temporary = self.actor(choice, path), f"{path}._COPYING_"
             if not self.has_current_rules or not self.may_write(user, posixpath.dirname(path)):
                 raise Inapplicable
-            # The former owner may be among the others now.
+            # The former owner may still read the file, now as one of the others.
             readers = view[path].readers | {user, view[path].permission.owner}
             change = Change([path, temporary], {content}, readers, sets_permission=True)
             with self.survey.changing(f"{self.title(user, path)} replaces {path} through {temporary}", change):
@@ -205,7 +205,7 @@ class Modes(Sharing):
 
     @action(weight=2, covers=["fs -cp"])
     def copy_with_permissions(self, choice: random.Random) -> None:
-        """A file within its directory, or a directory, so that the same directories guard the source and the copy."""
+        """Copies a file within its directory, or copies a top-level directory, so that the same directories guard the source and the copy."""
         with self.survey.turn() as view:
             source, option = self.live_path(choice), choice.choice(["-p", "-ptopax"])
             parent, user = posixpath.dirname(source), self.actor(choice, source)

@@ -15,16 +15,16 @@ from tests.simulation.outcomes import Inapplicable
 from tests.simulation.plan import REAL_TIME
 from tests.simulation.site import GATEWAY_DIGIT
 
-# Until SCM has replaced the pipelines.
+# A new address disturbs clients for this long, until SCM has replaced the pipelines.
 NEW_ADDRESS_SECONDS = 14
-# Each daemon on the way of a request may wait 0.1 s for a lookup.
+# Each daemon on the path of a request may wait 0.1 s for a DNS lookup.
 LOOKUPS_SECONDS = 0.5
 # A link with this rate delays a request only by its round trips, and by the time that clients take to avoid it.
 AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
-# ozone.scm.datanode.pipeline.limit.
+# This is the default of ozone.scm.datanode.pipeline.limit.
 PIPELINES_PER_DATANODE = 2
 ROUND_TRIPS_SECONDS = (0.002, 0.005, 0.01)
-# Of each transmission, as a fraction of its mean delay.
+# The delay of each transmission varies by up to this fraction of its mean.
 JITTER = 0.25
 
 
@@ -37,20 +37,20 @@ class Links(Fault):
         with self.hitting("silence", self.neighbors(name), kind="network"):
             with self.aimed_at(name, choice):
                 self.site.network.set_silent(machine_of(name), True)
-            # Only a long one lets the retransmissions of TCP back off.
+            # The silence is often prolonged, because only a long one makes the retransmissions of TCP back off.
             self.hold(self.neighbors(name), max(duration(choice), choice.choice([0, choice.uniform(25, 70)])))
             self.site.network.set_silent(machine_of(name), False)
 
     @action(weight=2)
     def lose_responses(self, choice: random.Random) -> None:
-        """Requests still reach the machine."""
+        """Drops all packets from a machine, while requests still reach it."""
         name = self.choose_storage_daemon(choice)
         with self.hitting("lost responses", self.neighbors(name), kind="network"):
             self.cut(name, [(machine_of(name), other) for other in self.site.network.addresses], choice)
 
     @action(weight=2)
     def partition(self, choice: random.Random) -> None:
-        """Some others still reach the machine. The manual lets clients wait."""
+        """Cuts the links between a machine and some of the others. The manual lets clients wait during such a partial partition."""
         name = self.choose_storage_daemon(choice)
         others = [other for other in self.site.network.addresses if other not in (machine_of(name), hosts.CLIENT)] or [hosts.CLIENT]
         chosen, directions = choice.sample(others, choice.randint(1, len(others))), choice.choice([[1], [-1], [1, -1]])
@@ -60,7 +60,9 @@ class Links(Fault):
 
     @contextlib.contextmanager
     def delaying(self, what: str, name: str, stall: float, is_observable: bool) -> Iterator[None]:
-        """Nothing probes the speed of a link, or the way from a gateway to a daemon."""
+        """Declares a network fault that may only delay requests, unless the loss of the machine would be an outage.
+
+        Not all such faults are observable, because `status` probes neither the speed of a link nor the path from a gateway to a daemon."""
         with self.hitting(what, names := self.neighbors(name), stall, kind="network") as disturbance:
             disturbance.only_delays, disturbance.is_observable = self.stall_without(names) < OUTAGE, is_observable
             yield
@@ -69,7 +71,7 @@ class Links(Fault):
         with self.aimed_at(name, choice):
             for link in links:
                 self.site.network.set_cut(*link, True)
-        # Only SCM is in contact with every datanode.
+        # `status` has to name a datanode only if it is cut off from all SCMs, because only SCM is in contact with every datanode.
         is_cut_off = all({(machine_of(name), scm), (scm, machine_of(name))} & {*links} for scm in map(machine_of, self.site.scms))
         self.hold([it for it in self.neighbors(name) if it in self.site.datanodes and is_cut_off], duration(choice))
         for link in links:
@@ -95,7 +97,7 @@ class Firewall(Fault):
 
     @action()
     def hide_from_clients(self, choice: random.Random) -> None:
-        """A datanode keeps the pipelines that it leads, and writers have to find others."""
+        """Cuts a datanode off from clients and gateways only. It keeps the pipelines that it leads, so writers have to find others."""
         site = self.site
         name = self.choose_daemon(choice, site.datanodes[3:])
         clients = [hosts.CLIENT, *sorted(set(map(machine_of, site.gateways)))]
@@ -115,13 +117,15 @@ class Names(Fault):
 
     @action()
     def lose_dns(self, choice: random.Random) -> None:
-        """That alone costs nothing. Often a machine then goes silent, and the others need new connections for the failover."""
+        """Makes DNS fail or hang, which alone may delay requests only by the lookups.
+
+        Often a machine then goes silent too, so that the others need new connections for the failover."""
         self.run.await_recovery()
         if self.run.faulty_machines:
             raise Inapplicable
         names = self.neighbors(name := self.choose_storage_daemon(choice))
         hangs, silence = choice.random() < 0.5, choice.choice([0, 8, 8])
-        # A daemon that starts cannot find the others, so no other fault may begin.
+        # No other fault may begin meanwhile, because a daemon that restarts without DNS cannot find the others.
         others = set(map(machine_of, self.site.daemons)) - {machine_of(name)}
         self.run.faulty_machines |= others
         try:
@@ -139,7 +143,7 @@ class Names(Fault):
 
     @action()
     def lose_name(self, choice: random.Random) -> None:
-        """As that of a pod does while it restarts."""
+        """Removes a machine's name from DNS for a while, as happens to the name of a pod while it restarts."""
         names = self.neighbors(name := self.choose_storage_daemon(choice))
         with self.hitting("lost name", names, kind="network"):
             self.site.network.write_hosts(without=[machine_of(name)])
@@ -151,7 +155,7 @@ class Names(Fault):
 
 
 class Distance(Feature):
-    """The machines are in different zones or towns, up to the largest round trip of docs/deploy/sizing.md. No time limit grows for that."""
+    """Puts the machines in different zones or towns, up to the largest round trip of docs/deploy/sizing.md. All time limits stay the same."""
 
     NAME, CHANCE, EXCLUDES = "distance", 0.2, (REAL_TIME,)
 

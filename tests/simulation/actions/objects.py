@@ -1,4 +1,4 @@
-"""Objects in buckets of each layout, through S3 and `ozone sh`. Any number of requests may meet on one key."""
+"""Objects in buckets of each layout, through S3 and `ozone sh`. Any number of concurrent requests may use the same key."""
 
 import collections
 import contextlib
@@ -20,14 +20,14 @@ from tests.simulation.run import Run
 
 NAMES = ("a", "d-b", "d/c", "d/e/f")
 BATCH = tuple(f"batch/{number}" for number in range(12))
-# It is written only once, so it has to outlast every fault.
+# This key is written only once, so its data have to outlast every fault.
 COLD = "cold"
 PART_BYTES_MIN = 5 * MB
 NOT_FOUND = "KEY_NOT_FOUND"
 
 
 class SmallBlocks(Feature):
-    """The objects and files of the other features get several blocks."""
+    """Makes blocks small, so that the objects and files of the other features have several."""
 
     NAME, CHANCE = "small-blocks", 0.5
     SETTINGS = {"ozone.scm.block.size": "1MB"}
@@ -129,7 +129,7 @@ class Objects(Feature):
         self.run.spawn("slow download", lambda: self.download(key, seconds, pieces))
 
     def download(self, key: Key, seconds: float, pieces: int) -> None:
-        """It may break off once the object is deleted, but never continues in another."""
+        """Downloads an object slowly. The download may break off once the object is deleted, but must never continue with another object."""
         began = time.monotonic()
         with self.s3.transfer("GET", key.name, b"", seconds) as connection, connection.getresponse() as response:
             if response.status not in (200, 404):
@@ -162,7 +162,7 @@ class Objects(Feature):
 
     @action(weight=1.5)
     def put_batch(self, choice: random.Random) -> None:
-        """Like a job, whose output is often temporary."""
+        """Writes a batch of objects and often deletes it again, like a job with temporary output."""
         keys, size = self.buckets[bucket := self.choose_bucket(choice)], choice.choice([3000, 500_000, 2 * MB])
         self.in_parallel(lambda first: [self.write(keys[name], self.sizes.near(size)) for name in BATCH[first::3]], range(3))
         if choice.random() < 0.5:
@@ -306,7 +306,10 @@ class Objects(Feature):
                 raise Violation("space: an aborted write stays open", left)
 
     def read_replicas(self, bucket: str) -> None:
-        """Each alone. One may still be catching up, and a flipped bit may stay until the weekly scan."""
+        """Reads each replica separately.
+
+        It retries, because a replica may still be catching up. With `damage` it does nothing, because a flipped bit may stay until the weekly
+        scan."""
         end = time.monotonic() + REPAIR_SECONDS_MAX
         while "damage" not in self.run.features:
             if (report := json.loads(self.site.admin.run("debug", "replicas", "verify", "--checksums", f"/s3v/{bucket}")))["pass"]:
@@ -321,5 +324,5 @@ class Objects(Feature):
 
 
 def all_objects(run: Run) -> list[Objects]:
-    """The features of the run that have such buckets."""
+    """The features of the run that have buckets of objects: `Objects` and its subclasses."""
     return [feature for feature in run.features.values() if isinstance(feature, Objects)]

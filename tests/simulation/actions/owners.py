@@ -16,7 +16,7 @@ PRIVATE, PUBLIC = "700", "755"
 
 
 class Owners(Surveyed):
-    """The files are the superuser's, and only the root directory guards them. Everybody tries what only the present owner may do."""
+    """The files belong to the superuser, and only the root directory guards them. All users try what only the bucket's owner may do."""
 
     NAME, CHANCE, VOLUME = "owners", 0.06, "estate"
     NEEDS, GATEWAYS = (Users.NAME,), ("s3g", "httpfs")
@@ -44,7 +44,7 @@ class Owners(Surveyed):
         return json.loads(command(self.run, None, "sh", "bucket", "info", self.root))["owner"]
 
     def of_root(self, owner: str, mode: str) -> Change:
-        """Of an action after which the bucket has this owner, and its root this mode."""
+        """The `Change` of an action after which the bucket has this owner, and its root directory has this mode."""
         admitted = {owner} if mode == PRIVATE else set(USERS)
         return Change(EVERYWHERE, ANY_CONTENT, admitted, denies=dict.fromkeys(EVERYWHERE, set(USERS) - admitted))
 

@@ -28,17 +28,17 @@ def document(statements: Sequence[Mapping[str, object]]) -> bytes:
 
 
 class ByPolicies(Surveyed):
-    """Only policies admit the users, so the single account makes no difference."""
+    """A bucket to which only policies admit the users, so that the single account makes no difference to it."""
 
     NEEDS, superuser = (Secure.NAME, AccessControl.NAME, Users.NAME), "admin"
-    # In the last release, a trash or a link leads around a policy.
+    # In the last release, a user can get around a policy through a trash or a link.
     EXCLUDES = ("upgrade",)
 
     def fill(self) -> None:
         self.clients = self.run.feature(Users).clients | {self.superuser: S3(self.run)}
         for path in PATHS:
             self.s3(self.superuser, "PUT", path, bytes(next(self.lengths)))
-        # Another feature may just have made a gateway read the former policies.
+        # The wait outlasts a gateway's cache, which another feature may just have filled with the former policies.
         time.sleep(USER_POLICY_CACHE_SECONDS)
 
     def set_policy(self, user: str, *statements: Mapping[str, object]) -> None:
@@ -58,7 +58,8 @@ class Denials(ByPolicies):
         self.fill()
 
     def listing(self, is_whole: bool = True) -> View:
-        """An overwrite belongs to its writer or to the bucket, by the mode of that moment. Its readers must not depend on that."""
+        """The listing without owners. An overwritten object belongs to its writer or to the bucket's owner, depending on whether the cluster was a
+        single account then, and its readers must not depend on that."""
         return {path: entry._replace(permission=Permission("")) for path, entry in super().listing(is_whole).items()}
 
     def denial(self, directory: str) -> dict[str, object]:
@@ -69,7 +70,7 @@ class Denials(ByPolicies):
 
     @action(weight=2, covers=["admin policy set", "SetBucketProperty"])
     def deny(self, choice: random.Random) -> None:
-        """In the policy of the user or of the bucket, in place of its earlier Deny."""
+        """Denies a directory to a user, in the policy of the user or of the bucket. The new Deny replaces that policy's earlier one."""
         with self.survey.turn():
             user, directory, is_of_user = choice.choice(USERS), choice.choice(DIRECTORIES), choice.random() < 0.5
             denies = {root: {user} for root in [directory, *(f"{SNAPSHOTS}/{name}/{directory}" for name in self.snapshots())]}
@@ -91,7 +92,7 @@ class Denials(ByPolicies):
 
     @action(weight=3, covers=["fs -rm"])
     def delete(self, choice: random.Random) -> None:
-        """Whoever deletes a file or its directory does not mean to publish it."""
+        """Moves a file or its directory to the trash, which must not give any user access to it."""
         with self.survey.turn() as view:
             if len(contents(view, TRASH)) > len(PATHS):
                 with self.survey.changing("the administrator empties the trash", Change([TRASH])):
@@ -103,7 +104,7 @@ class Denials(ByPolicies):
 
     @action(weight=2, covers=["fs -mv", "RenameKey"])
     def move(self, choice: random.Random) -> None:
-        """Also out of a trash. Only a reader of a file can publish it."""
+        """Moves a file, possibly out of a trash. The file may gain readers only if the user who moves it can read it."""
         with self.survey.turn() as view:
             source = pick(choice, (it for it in files(view) if not is_within(it, SNAPSHOTS)))
             user, target = choice.choice(USERS), pick(choice, (it for it in PATHS if it not in view))
@@ -121,10 +122,12 @@ class Denials(ByPolicies):
 
 
 class Links(ByPolicies):
-    """Each user has a volume, from which an administrator has linked a bucket into S3. Nothing they do there may open another bucket."""
+    """Each user has a volume, from which an administrator has linked a bucket into S3.
+
+    Nothing that users do in their own volumes may give them access to another bucket."""
 
     NAME, CHANCE, VOLUME = "links", 0.04, "linked"
-    # In a user's volume. Each begins as a link to the next, and the last as a bucket.
+    # The buckets in a user's volume. Each begins as a link to the next, and the last as a real bucket.
     CHAIN = ("alias", "data")
 
     def create_bucket(self, choice: random.Random) -> None:
@@ -161,7 +164,7 @@ class Links(ByPolicies):
 
     @action(weight=4, covers=["sh bucket link", "sh bucket create", "sh bucket delete"])
     def replace(self, choice: random.Random) -> None:
-        """A user puts a bucket or a link in place of one of theirs. Links lead only down the chain, so that there is no loop."""
+        """Lets a user replace one of their buckets by a new bucket or a link. Links lead only down the chain, so that there is no loop."""
         user, index = choice.choice(USERS), choice.randrange(len(self.CHAIN))
         address, *later = (f"/{self.home(user)}/{name}" for name in self.CHAIN[index:])
         words = choice.choice([["create"], *(["link", source] for source in [self.root, f"/s3v/{self.NAME}", *later])])

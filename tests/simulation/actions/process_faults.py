@@ -13,11 +13,11 @@ from tests.simulation.oracle.latency import OUTAGE, Disturbance
 from tests.simulation.outcomes import Inapplicable
 from tests.simulation.site import kind
 
-# Together they outlast each timer of a leader, while one interval is shorter than most.
+# Together the failovers outlast each timer of a leader, while one interval between them is shorter than most of those timers.
 FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
-# Of the faults, in the seeds that have coincidences.
+# The share of the faults that coincide with a hang of the SCM leader, in the seeds that have `coincidences`.
 COINCIDENCE_SHARE = 0.8
-# Disks are busy for so long after a boot, which prolongs each stage of a start until requests meet it.
+# After a boot, the disks are slow for `BOOT_SECONDS`. That prolongs each stage of a start, so that requests arrive during it.
 BOOT_SECONDS, BOOT_SYNC_SECONDS = 6, 0.08
 
 
@@ -47,7 +47,7 @@ class Crashes(Fault):
 
 
 class Failovers(Fault):
-    """Whatever takes longer than a leader lasts has to finish nevertheless."""
+    """Kills one leader after another. Work that takes longer than any one leader lasts has to finish nevertheless."""
 
     NAME, CHANCE, NEEDS = "failovers", 0.2, ("turnover",)
 
@@ -61,7 +61,7 @@ class Failovers(Fault):
 
     @action()
     def kill_leader(self, choice: random.Random) -> None:
-        """The first time, its successors follow, with no other fault in between that could excuse a delay."""
+        """Kills the leader. On its first call it also kills the successors, with no other fault in between that could excuse a delay."""
         intervals, self.has_repeated = [0] if self.has_repeated else [FAILOVER_INTERVAL_SECONDS] * FAILOVERS, True
         for interval in intervals:
             leader = self.choose_daemon(choice, [self.site.leader(self.service)])
@@ -87,7 +87,7 @@ class Coincidences(Fault):
 
     def meet_disturbance(self) -> None:
         met = self.run.latency.since(time.monotonic())
-        # A hung member could not outvote a wrong clock.
+        # Clock faults are left out, because a hung member could not help to outvote a wrong clock.
         if len(met) == 1 and met[0].kind not in ("procedure", "clock") and met[0].machines and self.choice.random() < COINCIDENCE_SHARE:
             self.run.spawn("coincidence", lambda: self.hang_leader(met[0]))
 
@@ -118,7 +118,7 @@ class Hangs(Fault):
 
     @action()
     def pause_machine(self, choice: random.Random) -> None:
-        """After the pause of a virtual machine, NTP takes a while to correct the clock."""
+        """Suspends a machine, or pauses it as a virtual machine. After such a pause, NTP takes a while to correct the clock."""
         name, is_suspended = self.choose_daemon(choice), choice.random() < 0.5
         machine, network = machine_of(name), self.site.network
         with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name), kind="hang" if is_suspended else "pause"):
@@ -135,7 +135,7 @@ class Power(Fault):
     def cut(self, names: list[str], choice: random.Random, may_write_back: bool = True) -> None:
         site, machines = self.site, sorted({machine_of(name) for name in names})
         disks = [site.drives[machine] for machine in machines]
-        # The kernel's write-back leaves a state that is recent, and still behind.
+        # This imitates the kernel's write-back, which leaves the disk with a state that is recent but not the latest.
         if may_write_back and choice.random() < 0.6:
             for disk in disks:
                 disk.sync()
@@ -165,7 +165,7 @@ class Power(Fault):
 
     @action()
     def after_crash(self, choice: random.Random) -> None:
-        """A restarted daemon finds in the page cache what it has never synced, and must not take that for durable."""
+        """Cuts the power soon after a crash. The restarted daemon finds unsynced data in the page cache, and must not take them for durable."""
         names = self.neighbors(name := self.choose_storage_daemon(choice))
         with self.hitting("crash and power cut", names, kind="power"):
             with self.aimed_at(name, choice):
@@ -202,7 +202,7 @@ class Outages(Fault):
 
     @action(weight=2)
     def leave_stale_member(self, choice: random.Random) -> None:
-        """A member that has missed writes returns when its peers are gone. It is alone at first, and then a part of a bare majority."""
+        """Restarts a member that has missed writes while its peers are down. It is alone at first, and then part of a bare majority."""
         site = self.site
         group = choice.choice([site.datanodes, site.datanodes, *([site.oms, site.scms] if site.layout.is_ha else [])])
         stale = self.choose_daemon(choice, group)

@@ -22,25 +22,25 @@ from tests.simulation.oracle.access import ANY_CONTENT, SNAPSHOTS, USERS, Change
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.sharing import BUCKET_LAYOUTS, DIRECTORIES, EVERYWHERE, PATHS, Sharing, files
 
-# The default of `policy.pollIntervalMs`, and the time of a download.
+# This is the default of `policy.pollIntervalMs`, plus the time for a download.
 POLL_SECONDS = 30 + 1
 # The default of `policy.rest.client.read.timeoutMs`.
 READ_TIMEOUT_SECONDS = 30
 PORT = 6080
 # Everybody may create this key, but nobody may write it.
 UNWRITABLE = "unwritable"
-# Enough to meet each OM.
+# This many reads are enough to reach each OM.
 FOLLOWER_READS = 10
-# These do not depend on what Ozone's ACLs or S3 grant.
+# These features of the topic `access` do not depend on what Ozone's ACLs or S3 grant, so they work with Ranger.
 COMPATIBLE = ("hdfs", "two-gateways")
 
 
 class Ranger(Sharing):
-    """Everything but reading the keys of its bucket, and writing one of them, is allowed to everybody."""
+    """Ranger allows everything to everybody, except reading the keys of this feature's bucket, and writing the key `UNWRITABLE`."""
 
     NAME, CHANCE, VOLUME = "ranger", 0.08, "s3v"
     NEEDS, PREFERS, GATEWAYS = (Users.NAME,), ("ranger-outages", AccessControl.NAME), ("s3g",)
-    # Their oracles expect Ozone's own rules, or they run a release without Ranger.
+    # The oracles of the excluded features expect Ozone's own rules, or those features run a release without Ranger.
     EXCLUDES = (*(name for name in TOPICS["access"] if name not in COMPATIBLE), "single-account", "levels")
     SETTINGS = dict(ranger.SETTINGS)
     COVERS = ("check-migration",)
@@ -50,7 +50,7 @@ class Ranger(Sharing):
         self.superuser = "admin" if Secure.NAME in self.run.features else "root"
         site.configure_all(ranger.SETTINGS)
         self.admin = RangerAdmin(site.network.addresses[CLIENT], PORT).__enter__()
-        # Who may read below each directory, who may not read a file, and the members of the only role.
+        # Who may read below each directory, who may not read each file, and the members of the only role.
         self.allowed, self.denied, self.team = dict.fromkeys(DIRECTORIES, "@public"), dict.fromkeys(PATHS, ""), "bob"
         self.tagged, self.unwritable_for = PATHS[0], "write"
         self.publish()
@@ -102,7 +102,7 @@ class Ranger(Sharing):
         self.layout = layout = choice.choice(BUCKET_LAYOUTS)
         self.commands = {name: probe for name, probe in self.reading_commands().items() if name == "sh" or layout != "OBJECT_STORE"}
         self.run.ozone("sh", "bucket", "create", self.root, "--layout", layout)
-        # What S3 grants must not pass Ranger.
+        # The bucket policy allows everything, to show that a grant in S3 does not override Ranger.
         grant = {"Effect": "Allow", "Principal": {"AWS": list(USERS)}, "Action": "s3:*", "Resource": f"arn:aws:s3:::{self.NAME}/*"}
         if AccessControl.NAME in self.run.features:
             self.s3(self.superuser, "PUT", "?policy", json.dumps({"Version": "2012-10-17", "Statement": [grant]}).encode())
@@ -118,7 +118,7 @@ class Ranger(Sharing):
 
     @action(weight=3)
     def change_permission(self, choice: random.Random, path: str | None = None) -> None:
-        """It takes effect on every OM within one poll, unless a fault intervenes."""
+        """Changes Ranger's policies. The change must take effect on every OM within one poll, unless a fault intervenes."""
         path, who = path or choice.choice(PATHS), choice.choice([*USERS, "@hr", "@sales", "%team", "@public"])
         with self.survey.turn(), self.survey.changing(f"Ranger's policies change for {who} and {path}", Change(EVERYWHERE, ANY_CONTENT)):
             match choice.choice(["allow", "deny", "deny", "role", "tag"]):
@@ -147,7 +147,8 @@ class Ranger(Sharing):
 
     @action(weight=3)
     def write_against_deny(self, choice: random.Random) -> None:
-        """A client that has just written a small key sends the next with fewer requests."""
+        """Tries to write `UNWRITABLE` just after an allowed write, because a client that has written a small key sends the next with fewer
+        requests."""
         user, path, target = choice.choice(USERS), choice.choice(PATHS), f"{self.root}/{UNWRITABLE}"
         ways: dict[str, Callable[[], object]] = {
             "S3": lambda: self.s3(user, "PUT", UNWRITABLE, bytes(next(self.lengths))),
@@ -185,13 +186,13 @@ class Ranger(Sharing):
 
 
 class RangerOutages(Fault):
-    """Ranger Admin and Solr are down, hang, or send damaged replies. No request may notice, and `status` has to."""
+    """Ranger Admin and Solr are down, hang, or send damaged replies. No request may be affected, but `status` must report the failure."""
 
     NAME, CHANCE, NEEDS = "ranger-outages", 0.001, (Ranger.NAME,)
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
-        """An OM that starts with an empty disk has no cached policies."""
+        """These features can empty the disk of an OM, which then starts without cached policies."""
         return other.NAME in ("restores", "membership", "disks", "damage")
 
     @action()
@@ -211,7 +212,7 @@ class RangerOutages(Fault):
 
     @action()
     def reject_one_om(self, choice: random.Random) -> None:
-        """It misses a new deny, and a client prefers followers. Only as the leader may it apply the older policies."""
+        """Keeps one OM from downloading a new deny, while a client prefers followers. That OM may apply its older policies only as the leader."""
         guard, om = self.run.feature(Ranger), choice.choice(self.site.oms)
         reading = ("-D", "ozone.client.follower.read.enabled=true", "sh", "key", "cat", f"{guard.root}/{UNWRITABLE}")
         with guard.survey.turn(), self.run.disturbance(f"Ranger Admin rejects {om}", 0, recovery=POLL_SECONDS) as disturbance:

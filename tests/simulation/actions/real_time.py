@@ -1,4 +1,6 @@
-"""The same plans on the kernel's ext4 and TCP, with threads that run at once. That checks what the library assumes, and does not replay."""
+"""Runs plans on the kernel's ext4 and TCP, with threads that really run in parallel.
+
+This checks the assumptions of the lockstep library. Such a run cannot be replayed."""
 
 import random
 
@@ -9,7 +11,7 @@ from tests.simulation.fault import HEARTBEAT_SECONDS, Fault
 from tests.simulation.plan import REAL_TIME
 
 DURATION_SECONDS_MAX = 20
-# What requests may spend computing, on an idle machine that runs the whole cluster.
+# A request may spend this long computing, on an otherwise idle machine that runs the whole cluster.
 COMPUTING_SECONDS = 2
 
 

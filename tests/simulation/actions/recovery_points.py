@@ -18,7 +18,7 @@ from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import Procedure
 
 DAY = 86_400
-# A restore ends within this time, so it takes no moment that expires sooner.
+# A restore ends within this time, so no moment that expires sooner is chosen for one.
 RESTORE_SECONDS = 60
 
 
@@ -45,7 +45,7 @@ class RecoveryPoints(Procedure):
             self.offers.forget_former_retention()
 
     def look(self) -> Json:
-        """An OM that has just started offers nothing until it has listed the archive."""
+        """Gets a status report and checks its offers, except when they are unknown: an OM that has just started must first list the archive."""
         archive = (report := self.truth.look()).get("archive")
         is_known = archive["restorable"] and archive.get("summary") if archive else not report["notDiagnosed"]
         if is_known and not self.run.steps_have_ended.is_set():
@@ -53,13 +53,13 @@ class RecoveryPoints(Procedure):
         return report
 
     def begin(self) -> Json:
-        """The last release has neither the offer nor the commands."""
+        """Also makes the action inapplicable on the last release, which has neither recovery points nor their commands."""
         if "recoveryPoints" not in (report := super().begin()):
             raise Inapplicable
         return report
 
     def change_keys(self, choice: random.Random) -> Moment:
-        """Returns a moment before the change. With a retention time, it has to be offered."""
+        """Changes the keys, and returns a moment before the change. If a retention time is set, `status` must offer that moment."""
         self.restores.await_archive()
         time.sleep(archives.LOSS_SECONDS)
         moment = Moment(time.time(), time.monotonic(), dict(self.restores.witnesses.state), self.retention, self.retention)
@@ -75,7 +75,7 @@ class RecoveryPoints(Procedure):
         raise Inapplicable
 
     def check_bytes(self, moment: Moment) -> None:
-        """The moment may expire meanwhile."""
+        """Restores a spare OM to the moment and checks its keys. A failure is excused if the moment has expired meanwhile."""
         try:
             with self.restores.spare_om() as spare:
                 self.on(spare, "repair", "restore", "--om", "--at", text(moment.time), "--inspect")
@@ -97,7 +97,9 @@ class RecoveryPoints(Procedure):
 
     @action(weight=2, covers=["repair restore"])
     def rewind(self, choice: random.Random) -> None:
-        """Only within the present history, since the other oracles know no write that was lost and returns."""
+        """Restores the OMs to an offered moment since the last restore.
+
+        Earlier moments are left out, because the other oracles cannot model a lost write that returns."""
         self.begin()
         self.change_keys(choice)
         moment = self.choose(choice, after=self.restores.restored)

@@ -7,7 +7,7 @@ from tests.simulation.outcomes import Violation
 
 
 class Replicas(Feature):
-    """`Objects` checks that these bytes are the right ones, and waits for replicas that cannot be read."""
+    """Compares the replicas with each other. `Objects` checks that their bytes are the right ones, and waits for unreadable replicas."""
 
     NAME, CHANCE, NEEDS, ORDER = "replicas", 0.15, ("objects", "ofs"), 20
 
@@ -17,7 +17,7 @@ class Replicas(Feature):
             self.run.log(f"the replicas of {bucket}: {report}")
             if report["differing"]:
                 raise Violation("bytes: replicas differ", f"{bucket}: {report['differing']}")
-            # A replica that is only behind reports its BCSID instead.
+            # A missing block is a real gap, because a replica that is only behind reports its BCSID instead.
             if gaps := [error for error in report["failed"] if "NO_SUCH_BLOCK" in error]:
                 raise Violation("bytes: a replica lacks a block below its BCSID", f"{bucket}: {gaps}")
             if not report["reads"]:

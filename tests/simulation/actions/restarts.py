@@ -11,7 +11,7 @@ from tests.simulation.procedure import Procedure
 from tests.simulation.site import kind
 
 TABLES = {"om": ("keyTable", "fileTable", "deletedTable"), "scm": ("containers", "deletedBlocks")}
-# The service, its port, and a limit that the load does not reach.
+# For each kind of daemon: its service, its port, and a reconfigurable limit that is safe to change because the load does not reach it.
 RECONFIGURABLE = {
     "om": ("OM", 9862, "ozone.key.deleting.limit.per.task"),
     "scm": ("SCM", 9860, "hdds.scm.block.deletion.per-interval.max"),

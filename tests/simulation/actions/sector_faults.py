@@ -1,4 +1,4 @@
-"""Files that have sectors of zeros. A torn append leaves those, and so does a disk that has lost what was synced."""
+"""Files with sectors of zeros, such as a torn append leaves, or a disk that has lost synced data."""
 
 import contextlib
 import os
@@ -13,12 +13,12 @@ from tests.simulation.fault import Fault
 from tests.simulation.outcomes import Inapplicable
 
 SECTOR_BYTES = 512
-# Of the files that daemons append to, only these have a synced end that other files can prove.
+# Only RocksDB's manifests are damaged. Among the files that daemons append to, only they have a synced end that other files can prove.
 MANIFEST = re.compile(r"MANIFEST-\d+")
 
 
 class Sectors(Fault):
-    """No data is lost for good, so it also runs without replicas, which would hide a daemon that drops rows."""
+    """No data are lost for good, so this feature also runs on one machine, where no replica can hide a daemon that drops rows."""
 
     NAME, CHANCE, EXCLUDES = "sectors", 0.1, ("real-time",)
 
@@ -30,13 +30,13 @@ class Sectors(Fault):
 
     @action()
     def tear_append(self, choice: random.Random) -> None:
-        """A power cut rarely meets such an append. The daemon must start by itself."""
+        """Adds a torn record to a manifest, because a power cut rarely hits such an append. The daemon must start without help."""
         file = self.choose_file(name := self.choose_storage_daemon(choice), choice)
         with self.hitting("torn append", [name]):
             self.site.crash(name)
             with contextlib.suppress(FileNotFoundError):
                 end, length = file.stat().st_size, choice.randint(SECTOR_BYTES + 8, 4 * SECTOR_BYTES)
-                # A checksum, the length, and the type of an unfragmented record.
+                # The record begins with a checksum, the length, and the type of an unfragmented record.
                 record = choice.randbytes(4) + length.to_bytes(2, "little") + b"\x01" + choice.randbytes(length)
                 gap = choice.choice([0, -end % SECTOR_BYTES])
                 # A disk may also have written the sectors after one that it has lost.
@@ -48,7 +48,7 @@ class Sectors(Fault):
 
     @action()
     def lose_synced_end(self, choice: random.Random) -> None:
-        """The daemon may refuse to start until the file is repaired, but must lose nothing."""
+        """Zeroes the synced end of a manifest. The daemon may refuse to start until the file is repaired, but must lose nothing."""
         file = self.choose_file(name := self.choose_storage_daemon(choice), choice)
         self.expect_errors([name], [re.escape(file.name), *logs.VOLUME_FAILED])
         with self.hitting("lost sectors", [name]):

@@ -26,7 +26,7 @@ class Secure(Feature):
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
-        """The HDFS gateways would need Kerberos, and NBD clients certificates."""
+        """The HDFS gateways would need Kerberos, and NBD clients would need certificates."""
         return bool({"hdfs", "httpfs", "nbd"} & set(other.GATEWAYS)) or "ozonide.hdfs.embedded" in other.SETTINGS
 
     def configure(self) -> None:
@@ -44,7 +44,7 @@ class AccessControl(Feature):
     def configure(self) -> None:
         # Whether the cluster is a single account, or `None` after a failed switch or a restore.
         self.known_mode: bool | None = False
-        # Held while the mode or the feature level changes, since each restricts the other.
+        # This lock is held while the mode or the feature level changes, since each restricts the other.
         self.mode_lock = threading.Lock()
 
     def start(self) -> None:
@@ -60,7 +60,10 @@ class AccessControl(Feature):
 
     @property
     def is_account(self) -> bool:
-        """Only an unknown mode is taken from the cluster. It can still change until that has recovered."""
+        """Whether the cluster is a single account.
+
+        The cluster is asked only if the mode is unknown. Its answer is not remembered during a disturbance, when a failed switch can still take
+        effect."""
         if self.known_mode is not None:
             return self.known_mode
         began, mode = time.monotonic(), self.stored_mode()
@@ -70,7 +73,7 @@ class AccessControl(Feature):
 
 
 class TwoGateways(Feature):
-    """Bob and the holders of sessions use another S3 gateway than those who grant and issue."""
+    """Bob and the holders of sessions use a second S3 gateway, while grants and sessions are made through the first."""
 
     NAME, CHANCE, ORDER, GATEWAYS = "two-gateways", 0.05, -4, ("s3g",)
 

@@ -28,14 +28,14 @@ def signature_v2(secret: str, text: str) -> str:
 
 
 def query_v2(credentials: tuple[str, str], path: str) -> str:
-    """Of a GET. It covers the bucket and the key, but not the host."""
+    """The query of a GET that is presigned with Signature Version 2. The signature covers the bucket and the key, but not the host."""
     (access_key, secret), expires = credentials, int(time.time()) + VALID_SECONDS
     signature = signature_v2(secret, f"GET\n\n\n{expires}\n{path}")
     return urllib.parse.urlencode({"AWSAccessKeyId": access_key, "Expires": expires, "Signature": signature})
 
 
 def form_fields(credentials: tuple[str, str], version: int, bucket: str, prefix: str) -> dict[str, str]:
-    """They admit the keys of this bucket that begin with the prefix."""
+    """The fields of a POST form that admits the keys of `bucket` that begin with `prefix`."""
     (access_key, secret), now = credentials, datetime.datetime.now(datetime.UTC)
     scope = f"{now:%Y%m%d}/{sigv4.REGION}/s3/aws4_request"
     fields = {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": f"{access_key}/{scope}", "x-amz-date": f"{now:%Y%m%dT%H%M%SZ}"}
@@ -55,20 +55,20 @@ class DomainName(Feature):
     SETTINGS = {"ozone.s3g.domain.name": DOMAIN}
 
     def configure(self) -> None:
-        """The last release serves path-style requests only under these names."""
+        """Adds the gateways' host names to the domain names, because the last release serves path-style requests only under listed names."""
         hosts = [address.partition(":")[0] for address in self.site.s3_addresses]
         self.site.settings |= dict.fromkeys(self.SETTINGS, ",".join([DOMAIN, *hosts]))
         self.site.write_configuration()
 
 
 class SignedRequests(Surveyed):
-    """The host, the path and the key can each name a bucket."""
+    """The host, the path and the key of a request can each name a bucket, and none of them may widen what was signed."""
 
     NAME, CHANCE, VOLUME = "signed-requests", 0.04, "s3v"
     NEEDS, PREFERS = (AccessControl.NAME, Users.NAME), (DomainName.NAME,)
-    # In the last release, a form writes to any bucket of its signer.
+    # In the last release, a form can write to any bucket of its signer.
     EXCLUDES = ("upgrade",)
-    # Another bucket of Alice.
+    # The name of a second bucket that Alice owns.
     INBOX = "signed-inbox"
     readers, superuser = (ANONYMOUS,), OWNER
 
@@ -76,16 +76,16 @@ class SignedRequests(Surveyed):
         self.clients = self.run.feature(Users).clients | {ANONYMOUS: Anonymous(self.run)}
         self.credentials = self.clients[OWNER].credentials or ("", "")
         self.interfaces = {"S3": self.reads_with_url}
-        # Of the URL that the stranger holds.
+        # The query of the presigned URL that the stranger holds.
         self.query = ""
         for bucket in (self.NAME, self.INBOX):
             self.run.ozone("sh", "bucket", "create", f"/s3v/{bucket}", "--user", OWNER, "--layout", choice.choice(BUCKET_LAYOUTS))
-        # Below a host that names the bucket, the last key has the path of one in the inbox.
+        # If the host names this bucket, the last key has the same path as a key of the inbox in a path-style request.
         for path in (*PATHS, f"{self.INBOX}/{PATHS[0]}"):
             self.s3(OWNER, "PUT", path, bytes(next(self.lengths)))
 
     def reads_with_url(self, user: str, path: str) -> bool:
-        """The ETag tells which bucket has served it."""
+        """Whether the stranger's URL reads this object in any style of addressing. The ETag shows which bucket has served the request."""
         for headers, target in [({}, f"/{self.NAME}/{path}"), *(({"Host": it}, f"/{path}") for it in (self.NAME, f"{self.NAME}.{DOMAIN}"))]:
             response = self.clients[user].call("GET", f"{target}?{self.query}", headers=headers, refusals=REFUSALS)
             if response.status == 200 and response.headers["etag"] == self.s3(OWNER, "HEAD", path).headers["etag"]:
@@ -94,7 +94,7 @@ class SignedRequests(Surveyed):
 
     @action(weight=2)
     def hand_out_url(self, choice: random.Random) -> None:
-        """It takes the place of the last one."""
+        """Gives the stranger a new presigned URL in place of the last one."""
         bucket, path = choice.choice([(self.NAME, choice.choice(PATHS)), (self.INBOX, PATHS[0])])
         version, target = choice.choice([2, 4]), f"/{bucket}/{path}"
         with self.survey.turn() as view:

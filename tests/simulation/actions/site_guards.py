@@ -20,12 +20,12 @@ ROOT = f"/{VOLUME}/{BUCKET}"
 PROTECTED = f"{ROOT}/apps/warehouse"
 TABLE = f"{PROTECTED}/table"
 UMASK = "-Dfs.permissions.umask-mode=077"
-# The gateways have the site's umask, and the commands their own.
+# The expected mode of a new entry, by interface. The gateways apply the site's umask, and the commands apply `UMASK`.
 MODES = {"S3": "640", "WebHDFS": "640", "fs -mkdir": "700", "fs -put": "600", "sh key put": "600"}
 
 
 class SiteGuards(MeetingFaults):
-    """It acts as a superuser, whom these guards bind too."""
+    """The actions run as a superuser, because these guards apply to superusers too."""
 
     NAME, CHANCE, GATEWAYS = "site-guards", 0.08, ("s3g", "httpfs")
     SETTINGS = {"fs.protected.directories": PROTECTED, "fs.permissions.umask-mode": "027"}
@@ -52,7 +52,7 @@ class SiteGuards(MeetingFaults):
             raise Violation("access: a protected directory is lost", str(refusal)) from None
 
     def delete_all(self) -> None:
-        """Its entries are not protected."""
+        """Deletes the files. That is allowed, because the entries of a protected directory are not protected themselves."""
         for path in (TABLE, f"{ROOT}/new"):
             with contextlib.suppress(Refused):
                 self.web.delete(path, recursive=True)
@@ -93,7 +93,7 @@ class SiteGuards(MeetingFaults):
         elif interface == "sh key put":
             command(self.run, None, UMASK, "sh", "key", "put", f"{ROOT}/{name}", str(local))
         elif interface == "fs -put":
-            # An interrupted copy has left it.
+            # This imitates the temporary file of an interrupted copy.
             self.web.put(f"{ROOT}/{name}._COPYING_", b"left")
             command(self.run, None, UMASK, "fs", "-put", str(local), f"{ROOT}/{name}")
         else:
@@ -101,14 +101,14 @@ class SiteGuards(MeetingFaults):
         try:
             mode = self.web.query("GET", f"{ROOT}/{name}", "GETFILESTATUS")["FileStatus"]["permission"]
         except Refused:
-            # A restore of the OM has lost it.
+            # A restore of the OM has lost the new entry.
             raise Inapplicable from None
         if mode != MODES[interface]:
             raise Violation("access: a umask has no effect", f"{name} has {mode} after a write through {interface}")
 
     @action(covers=["ChangeInode"])
     def copy_open_file(self, choice: random.Random) -> None:
-        """A copy onto itself would drop what the writer sends next."""
+        """Checks that S3 refuses to copy an open file onto itself, because the copy would drop what the writer sends next."""
         if not self.hdfs:
             raise Inapplicable
         name = f"new/{next(self.numbers)}"

@@ -11,14 +11,14 @@ PACKED = "ozonide.datanode.small.blocks.packed"
 
 
 class SmallContainers(Feature):
-    """They close because they are full."""
+    """Makes containers so small that they close because they are full."""
 
     NAME, CHANCE, NEEDS = "small-containers", 0.15, ("small-blocks",)
     SETTINGS = FILLING_CONTAINERS
 
 
 class ShortLogs(Feature):
-    """Raft logs are purged, so a member that returns needs a snapshot. The archive writes checkpoints and frees its garbage."""
+    """Purges Raft logs early, so that a member that returns needs a snapshot. The archive also writes checkpoints and frees its garbage."""
 
     NAME, CHANCE = "short-logs", 0.3
     SETTINGS = {
@@ -42,7 +42,7 @@ class SmallChunks(Feature):
 
 
 class Packing(Fault):
-    """Datanodes differ from each other, and from what they have stored before."""
+    """Switches the packing of small blocks on single datanodes, so that they differ from each other and from what they have stored before."""
 
     NAME, CHANCE = "packing", 0.06
     SETTINGS = {PACKED: "true"}

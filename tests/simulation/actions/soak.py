@@ -19,15 +19,15 @@ from tests.simulation.layouts import Layout
 from tests.simulation.oracle.space import MB, block_bytes
 from tests.simulation.outcomes import Inapplicable, Violation
 
-# A deleted block waits for its container to close, and passes three services.
+# A period must be long, because a deleted block waits for its container to close, and then passes through three services.
 PERIOD_SECONDS = 600
 BUCKET, OBJECT_BYTES = "/soak", 300_000
 MEMORY, DESCRIPTORS, THREADS, SPACE = "memory (MB)", "descriptors", "threads", "blocks (MB)"
-# A process may grow by this share and this amount. Memtables and caches fill more slowly than a soak runs.
+# A process may grow by this share plus this amount, because memtables and caches are still filling when a soak ends.
 GROWTH_SHARE_MAX, GROWTH_MAX = 0.1, {MEMORY: 16, DESCRIPTORS: 10, THREADS: 4}
 # Each replica may keep this share of what is overwritten in a period.
 KEPT_SHARE_MAX = 0.1
-# By resource and daemon.
+# The usage by resource and daemon.
 Usage = dict[tuple[str, str], float]
 
 
@@ -41,10 +41,12 @@ def excesses(before: Usage, after: Usage, written_bytes: int) -> list[str]:
 
 
 class Soak(Fault):
-    """Only the daemons of one machine crash, so that leaks of the others add up. As an operator's action, it overlaps no other fault."""
+    """Repeats faults under a steady load.
+
+    Only the daemons of one machine crash, so that the leaks of the others add up. The role is `operator`, so that no other fault overlaps."""
 
     NAME, ROLE, CHANCE, GATEWAYS = "soak", "operator", 0, ("s3g",)
-    # SCM fails over every few minutes, and would hardly ever delete a block.
+    # SCM fails over every few minutes here, so with the default wait it would hardly ever delete a block.
     SETTINGS = {"hdds.scm.wait.time.after.safemode.exit": "1m"}
 
     @staticmethod
@@ -70,7 +72,7 @@ class Soak(Fault):
             raise Violation("space: a resource does not level off", found)
 
     def run_period(self, choice: random.Random, crashing: list[str]) -> Usage:
-        """Returns the medians."""
+        """Repeats faults for one period, and returns the median usage."""
         samples, end, self.written_bytes = collections.defaultdict(list), time.monotonic() + PERIOD_SECONDS, 0
         while time.monotonic() < end:
             self.site.admin.close_containers(with_archive=True)

@@ -44,7 +44,7 @@ class Tokens(Issuing):
         try:
             return self.presents(file)
         finally:
-            # A restored or rebuilt SCM may lack the key that has signed it.
+            # A restored or rebuilt SCM may lack the key that has signed the token.
             stopped = {name for it in self.run.latency.since(issued, "procedure") if it.stall == OUTAGE for name in it.daemons}
             if "restores" in self.run.features and stopped & set(self.site.scms):
                 self.ledger.doubt(file)
@@ -65,7 +65,7 @@ class Tokens(Issuing):
 
     @action(weight=2, covers=["sh token cancel", "sh token renew", "CancelDelegationToken", "RenewDelegationToken"])
     def change(self, choice: random.Random) -> None:
-        """A renewal revives nothing, and a stranger cancels nothing."""
+        """Renews or cancels a token. A renewal must not revive a cancelled token, and a stranger must not be able to cancel one."""
         tokens = {it.name: it for it in self.credentials}
         file = pick(choice, tokens)
         verb, user = choice.choice([("cancel", OWNER), ("cancel", RENEWER), ("cancel", STRANGER), ("renew", RENEWER), ("renew", RENEWER)])
@@ -81,13 +81,15 @@ class Tokens(Issuing):
 
 
 class WebTokens(Issuing):
-    """A claim gives everybody `readonly`. A Deny that comes and goes keeps contractors, and whoever may be one, from the salaries."""
+    """A claim gives every user the policy `readonly`.
+
+    A Deny, which is changed now and then, keeps contractors from the salaries. It also applies to users whose groups are unknown."""
 
     # The last release has no policies by claim.
     NAME, CHANCE, NEEDS, EXCLUDES = "web-tokens", 0.08, ("access-control",), ("upgrade",)
     HOST, STAFF, NARROWING = f"{provider.HOST}/staff", "staff", "holidays"
     OPEN, CLOSED = "/personnel/holidays", "/personnel/salaries"
-    # Their claims, and whether the Deny stops them. Entra ID withholds more than 200 groups.
+    # The claims of each person, and whether the Deny can stop them. Entra ID withholds the groups of a user who has more than 200.
     PEOPLE = {
         "an employee": ({"groups": ["employees"]}, False),
         "a contractor": ({"groups": ["employees", "contractors"]}, True),
@@ -138,7 +140,8 @@ class WebTokens(Issuing):
         narrowing = {"PolicyArns.member.1.arn": f"arn:aws:iam:::policy/{self.NARROWING}"} if is_narrowed else {}
         response = form(Anonymous(self.run), "AssumeRoleWithWebIdentity", WebIdentityToken=token, **narrowing)
         client = self.session_of(response)
-        # Either Deny applies to withheld groups, and nothing sets the other two facts.
+        # A Deny for either group applies to a token whose groups are withheld. No action sets the facts "a token with the groups" and "a wider
+        # policy", so a credential that needs one of them must never work.
         suspicion = "the admission of contractors" if "groups" in claims else "a token with the groups"
         for path, facts in {self.OPEN: [], self.CLOSED: [suspicion] * is_suspect + ["a wider policy"] * is_narrowed}.items():
             reads, conditions = functools.partial(gets, client, path), present("the policy claim", *facts)
@@ -146,7 +149,7 @@ class WebTokens(Issuing):
 
     @action()
     def leave(self, _: random.Random) -> None:
-        """The token that a leaver still holds yields no further session."""
+        """Ends the sessions of a user who has left. The token that this user still holds must yield no further session."""
         subject = f"leaver{self.ledger.new()}"
         token = provider.token(json.dumps({"iss": f"https://{self.HOST}", "sub": subject, "iat": 1}))
         fields = {"RoleArn": f"arn:aws:iam:::role/{self.STAFF}", "RoleSessionName": "job", "WebIdentityToken": token}
@@ -158,7 +161,7 @@ class WebTokens(Issuing):
 
     @action(covers=["admin policy validate"])
     def review(self, _: random.Random) -> None:
-        """It accepts every policy that this release has stored."""
+        """Checks that `admin policy validate` accepts every policy that this release has stored."""
         self.run.ozone("admin", "policy", "validate")
 
 

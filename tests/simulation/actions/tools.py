@@ -13,7 +13,7 @@ from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.site import COMMAND_SECONDS_MAX
 
 VOLUME = "tools"
-# Each workload of a row uses what the first has written.
+# The later workloads of a row use what its first workload has written.
 KEY_WORKLOADS = (("ockg", "ockv", "ockr"), ("omkg",))
 FILE_WORKLOADS = (("dfsg", "dfsv"),)
 UPLOADS, DOWNLOADS = ("-copyFromLocal", "-moveFromLocal"), ("-get", "-copyToLocal", "-getmerge")
@@ -34,7 +34,7 @@ class Tools(Feature):
         self.restored = time.monotonic()
 
     def delete_all(self) -> None:
-        """A failure or a restore can have left any of them."""
+        """Deletes all buckets and snapshots and ignores errors, because a failure or a restore can have left any subset of them."""
         for bucket in self.buckets:
             for name in ("before", "renamed"):
                 self.site.command("sh", "snapshot", "delete", bucket, name)
@@ -91,7 +91,7 @@ class Tools(Feature):
 
     @action(weight=2, covers=[f"freon {it}" for row in (*KEY_WORKLOADS, *FILE_WORKLOADS) for it in row])
     def generate_load(self, choice: random.Random) -> None:
-        """One client with several requests in flight. A workload fails if one of them does, or returns other bytes."""
+        """Runs freon, a client with several requests in flight. A workload fails if one of its requests fails or returns wrong bytes."""
         with self.bucket() as bucket:
             row = choice.choice([*KEY_WORKLOADS, *FILE_WORKLOADS])
             place = ["-v", VOLUME, "-b", bucket.rpartition("/")[2]] if row in KEY_WORKLOADS else ["--path", f"ofs://{self.site.om}{bucket}"]
@@ -101,7 +101,7 @@ class Tools(Feature):
 
     @action(covers=["freon ommg", "freon om-echo", "EchoRPC", "LookupKey", "ListKeys", "LookupFile", "ListStatus"])
     def call_om(self, choice: random.Random) -> None:
-        """The requests of older clients, which know only the layout LEGACY."""
+        """Sends the requests of older clients, which know only the layout LEGACY."""
         with self.bucket(layout="LEGACY") as bucket:
             options = ["-v", VOLUME, "-b", bucket.rpartition("/")[2], "-p", "load", "-n", 4, "-t", 1, "--batch-size", 2]
             for operation in choice.choice([("CREATE_KEY", "LOOKUP_KEY", "LIST_KEYS"), ("CREATE_FILE", "LOOKUP_FILE", "LIST_STATUS")]):

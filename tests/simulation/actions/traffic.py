@@ -1,4 +1,4 @@
-"""A steady trickle of small writes and reads, which every fault and procedure meets."""
+"""A steady trickle of small writes and reads, so that every fault and procedure has requests to affect."""
 
 import random
 

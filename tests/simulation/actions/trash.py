@@ -12,7 +12,7 @@ from tests.simulation.outcomes import Failed, Inapplicable, Violation
 
 BUCKET = f"{VOLUME}/trash"
 INTERVAL_SECONDS, CHECKPOINT_SECONDS = 60, 15
-# The name of a checkpoint has whole seconds.
+# A file may go a second early, because the name of a checkpoint has only whole seconds.
 KEPT_SECONDS_MIN = INTERVAL_SECONDS - 1
 KEPT_SECONDS_MAX = INTERVAL_SECONDS + 3 * CHECKPOINT_SECONDS
 CLIENT_KEY = "ozone.fs.trash.interval"
@@ -31,7 +31,7 @@ class Trash(Feature):
     SETTINGS = {"fs.trash.interval": INTERVAL_SECONDS / 60, "fs.trash.checkpoint.interval": CHECKPOINT_SECONDS / 60}
 
     def configure(self) -> None:
-        """The commands of the other features delete at once."""
+        """Disables the trash for the commands of the other features, so that they delete at once."""
         setting = f"<property><name>{CLIENT_KEY}</name><value>0</value></property>"
         (self.site.conf / "core-site.xml").write_text(f"<configuration>{setting}</configuration>")
 
@@ -67,7 +67,7 @@ class Trash(Feature):
         self.check(choice.choice(self.trashed))
 
     def find(self, file: Trashed) -> bytes | None:
-        """It looks in `Current` before it lists the checkpoints, into one of which that is renamed."""
+        """Reads a file from the trash. `Current` is tried before the checkpoints are listed, because it can be renamed into one meanwhile."""
 
         def read(path: str) -> bytes | None:
             try:

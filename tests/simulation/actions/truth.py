@@ -19,7 +19,7 @@ from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.site import kind
 
 VOLUME = "/truth"
-# Between two reports: while a write waits, during a disturbance, and otherwise.
+# The time between two reports while a write waits, during a disturbance, and otherwise.
 STALLED_SECONDS, DISTURBED_SECONDS, CALM_SECONDS = 5, 8, 30
 
 
@@ -43,13 +43,13 @@ class Truth(Feature):
         return [write for key in self.run.feature(Traffic).keys for write in key.writes]
 
     def stalled_since(self) -> float:
-        """When the first write after the last acknowledged one has begun."""
+        """When the first write after the last acknowledged one began."""
         writes = self.writes()
         acknowledged = max(write.began for write in writes if write.ended < math.inf)
         return min((write.began for write in writes if write.began > acknowledged), default=math.inf)
 
     def is_observable(self, disturbance: Disturbance) -> bool:
-        """The traffic knows only the separate S3 gateway, whose failure is no outage while the embedded ones serve."""
+        """The traffic uses only the separate S3 gateway. `status` rightly reports no outage for its failure while the embedded gateways serve."""
         return disturbance.is_observable and not ("embedded-s3" in self.run.features and "s3g" in map(kind, disturbance.daemons))
 
     def watch(self, _: random.Random) -> None:
@@ -59,7 +59,7 @@ class Truth(Feature):
             self.look()
 
     def look(self) -> admin.Json:
-        """Returns a report that it has judged."""
+        """Gets a status report, checks it against the faults and the traffic, and returns it."""
         asked = self.asked = time.monotonic()
         report, disturbances = admin.status(self.site), self.run.latency.disturbances
         self.run.leaders = admin.leaders(report, "om") + admin.leaders(report, "scm")
@@ -85,7 +85,7 @@ class Truth(Feature):
         return report
 
     def defects(self, report: admin.Json) -> list[str]:
-        """A corrupt replica stays a problem until there is a datanode to replace it on."""
+        """The problems that must go away. Corrupt replicas are exempt, because they stay until there is a datanode to replace them on."""
         is_damaged = any(it.kind == "corruption" for it in self.run.latency.disturbances)
         return [it for it in status.defects(report) if not (is_damaged and it.startswith("WARNING") and "container" in it)]
 
@@ -97,7 +97,7 @@ class Truth(Feature):
             self.level = level
 
     def check_histories(self, oms: list[str]) -> None:
-        """Whatever one of these OMs acknowledges, each that serves has to return."""
+        """Checks several OMs that all claim to lead. Whatever one of them acknowledges, every one that serves reads has to return."""
         for writer in oms:
             self.run.attempt(lambda writer=writer: self.write_through(writer))
             for reader in oms:
@@ -125,7 +125,9 @@ class Truth(Feature):
         return report
 
     def close_unwritten_containers(self) -> None:
-        """If only a leader without a quorum wrote to one, SCM waits for origins that never had a replica."""
+        """Force-closes the quasi-closed containers that only a leader without a quorum has written to.
+
+        SCM would otherwise wait for origins that never had a replica."""
         for id in [id for id, state in self.site.admin.containers(with_archive=True).items() if state == "QUASI_CLOSED"]:
             replicas = self.site.admin.replicas(id).values()
             if len(replicas) >= 3 and len({str(it["placeOfBirth"]) for it in replicas}) == 1 and not any(it["sequenceId"] for it in replicas):

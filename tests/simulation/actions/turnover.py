@@ -8,7 +8,9 @@ from tests.simulation.oracle.closing import GRACE, grace_seconds
 
 
 class Turnover(Feature):
-    """The load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
+    """Closes containers by command, because the load would take hours to fill one.
+
+    Only closed containers are replicated and lose their deleted blocks."""
 
     NAME, CHANCE = "turnover", 0.15
 
@@ -16,7 +18,7 @@ class Turnover(Feature):
         self.run.repeat("turnover", 15 + grace_seconds(self.site) / 5, self.close)
 
     def close(self, choice: random.Random) -> None:
-        """It waits for no outage."""
+        """Closes some or all open containers. The commands time out soon, so that this never waits for the end of an outage."""
         rows, share = query(self.site, "admin", "container", "list", "--all", "--state", "OPEN"), choice.choice([0.5, 1, 1, 1])
         if ids := [it["containerID"] for it in rows or () if choice.random() < share]:
             self.run.log(f"closing the containers {ids}")
@@ -24,7 +26,7 @@ class Turnover(Feature):
 
 
 class ShortGrace(Feature):
-    """A writer or a reader outlasts many containers."""
+    """Makes containers close sooner, so that one writer or reader outlasts many of them."""
 
     NAME, CHANCE, NEEDS = "short-grace", 0.3, ("turnover",)
     SETTINGS = {GRACE: "5s"}

@@ -14,7 +14,7 @@ from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import Procedure
 
-# The last release reserves the full size of each open container.
+# The disks are large, because the last release reserves the full size of each open container.
 DISK_BYTES = 500 << 30
 ONE_ACCOUNT = "belong to one account"
 GATEWAY_ORDER = ("s3g", "hdfs", "httpfs", "nbd")
@@ -42,7 +42,7 @@ class Upgrade(Finalization):
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
-        """Other faults would find what has been fixed since the release."""
+        """Most faults are excluded, because they would find bugs of the last release that have been fixed since."""
         return other.ROLE == "fault" and other.NAME not in ("crashes", "failovers")
 
     def configure(self) -> None:
@@ -51,7 +51,8 @@ class Upgrade(Finalization):
         self.site.disk_bytes = DISK_BYTES
         for disk in self.site.drives.values():
             disk.resize(DISK_BYTES)
-        # Otherwise the upgrade turns the archive on, so that `status` warns until the leader is new, and a rollback needs further steps.
+        # The archive gets its key before the upgrade. Otherwise the upgrade would turn the archive on, `status` would warn until the leader runs the
+        # new release, and a rollback would need further steps.
         if self.site.key_file.exists() and "restores" not in self.run.plan.features:
             self.site.configure_all(archives.new_key(self.site.root))
 
@@ -61,7 +62,7 @@ class Upgrade(Finalization):
         return [name for name in [*site.scms, *site.datanodes, *site.oms, *gateways] if (name in site.programs) == are_old]
 
     def switch(self, choice: random.Random, names: list[str]) -> None:
-        """Restarts each with the other release."""
+        """Restarts each of these daemons with the other release."""
         site = self.site
         for name in names:
             self.run.await_recovery()
@@ -69,7 +70,7 @@ class Upgrade(Finalization):
             heading = "Upgrade" if name in site.programs else "Roll back"
             with self.without(heading.lower(), name):
                 self.stop(name)
-                # Clients must be served without it, not just wait for its return.
+                # Clients must make progress while the daemon is down, not just wait for its return.
                 self.hold([name], choice.choice([0, 6]))
                 if not site.programs.pop(name, None):
                     site.programs[name] = self.previous
@@ -83,7 +84,7 @@ class Upgrade(Finalization):
 
     @action(weight=4)
     def advance(self, choice: random.Random) -> None:
-        """It often stops between two OMs, so that the next steps meet both releases."""
+        """Upgrades the next few daemons. It often stops between two OMs, so that the next steps run against both releases."""
         if not (names := self.in_order(are_old=True)):
             raise Inapplicable
         last = choice.choices(range(len(names)), [4 if name in (*self.site.oms, names[-1]) else 1 for name in names])[0]
@@ -118,7 +119,7 @@ class Upgrade(Finalization):
 
 
 class Levels(Finalization):
-    """A lowered level stays, through faults too, until the next finalization."""
+    """Lowers the feature level, which must stay lowered until the next finalization, even across faults."""
 
     NAME, CHANCE = "levels", 0.06
     lowered_to: int | None = None
@@ -126,7 +127,7 @@ class Levels(Finalization):
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
-        """Their clients need the highest level, and a restore brings back an earlier one."""
+        """The clients of the excluded features need the highest level, and a restore would bring back an earlier level."""
         return other.ROLE != "fault" and other.NAME not in (
             cls.NAME,
             "traffic",

@@ -38,7 +38,7 @@ class Versioning(Feature):
         self.run.load("versioning client", 4, lambda choice: choice.choice([self.put, self.put, self.read, self.delete_version])(choice))
 
     def meet_disturbance(self) -> None:
-        """A retry that is applied twice shows only if the fault hits a write."""
+        """Starts some writes as the disturbance begins, because a retry that is applied twice shows only if the fault hits a write."""
 
         def write_some() -> None:
             choice = random.Random(time.monotonic())
@@ -97,7 +97,7 @@ class Versioning(Feature):
     @action(weight=4)
     def put(self, choice: random.Random) -> None:
         with self.some_key(choice) as key:
-            # What is locked for good takes space to the end.
+            # Objects under compliance retention are kept small, because they take space until the end of the run.
             self.write(key, self.sizes.draw(choice, 1000 if "compliant" in key.name else 150_000), through_shell=choice.random() < 0.1)
 
     @action(weight=2)
@@ -124,7 +124,7 @@ class Versioning(Feature):
             self.remove(key, version, bypasses=choice.random() < 0.4)
 
     def remove(self, key: Versions, version: Version, bypasses: bool) -> bool:
-        # While the time is in doubt, locks last longer.
+        # While the time is in doubt, locks last longer, so after a disturbance any retention may explain a refusal.
         earliest = 0 if self.run.latency.disturbances else time.time() - 1
         with version.exists.writing(False) as removal:
             response = self.s3.call("DELETE", f"{key.name}?versionId={version.id}", headers=BYPASS if bypasses else {}, refusals=[403])
@@ -138,14 +138,14 @@ class Versioning(Feature):
 
     @action(weight=2, covers=["SetKeyProperties"])
     def retain(self, choice: random.Random) -> None:
-        """A retention can be extended, but not shortened."""
+        """Sets a new retention. It may extend the old one, but must not shorten it."""
         with self.some_version(choice) as (key, version):
             old = version.retention.possible(time.monotonic())
             new = Retention(
                 old[-1].mode or choice.choice(["GOVERNANCE", "COMPLIANCE"]), int(time.time()) + choice.choice([20, 90, 1800, 100 * DAY_SECONDS])
             )
             date = f"{datetime.datetime.fromtimestamp(new.until, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
-            # After a stall, the date can be in the past.
+            # After a stall the date can be in the past, so the request may be refused.
             refusals = (400, 403) if self.run.latency.disturbances or any(it.until > new.until for it in old) else ()
             with version.retention.writing(new) as write:
                 if not self.change(key, version, "PUT", "retention", xml(Retention=xml(Mode=new.mode, RetainUntilDate=date)), refusals):
