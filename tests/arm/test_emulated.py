@@ -1,4 +1,4 @@
-"""`tools/package --arch aarch64` takes as long as a first build."""
+"""Runs the ARM64 package under QEMU. These tests are slow, because `tools/package --arch aarch64` takes as long as a first build."""
 
 import os
 import pathlib
@@ -61,7 +61,7 @@ def test_a_local_cluster_stores_and_reads_an_object(emulated: pathlib.Path, clus
 
 @pytest.mark.usefixtures("private_namespaces")
 def test_data_that_x86_wrote_opens_whole(emulated: pathlib.Path, clusters: Clusters) -> None:
-    """That cluster was killed, so its logs are replayed too."""
+    """The recorded cluster was killed, so its Raft logs are replayed too."""
     archive = max(DATA.glob("*-killed.tar.xz"))
     data_format = int(archive.name.partition("-")[0])
     cluster = Released(clusters, data_format)

@@ -17,7 +17,7 @@ from tests.harness.apache_hdfs import Client
 from tests.harness.ozonide_hdfs import BUCKET, Ozonide
 
 READS = 21
-# Three datanodes cannot take an erasure-coded copy, so the log goes to one replica and back.
+# Three datanodes are too few for erasure coding, so the log is converted to one replica and back.
 CONVERSIONS = ("ONE", "THREE")
 
 

@@ -38,7 +38,7 @@ KEYS_PER_COMMAND = 100_000
 LOG_SHARE = 0.05
 # The prefixes of the daemons' names.
 DAEMONS = {"Datanodes": "dn", "OMs": "om", "SCMs": "scm", "S3 gateway": "s3g", "All": ""}
-# After so long, followers have appended what they had collected.
+# After this long, the followers have appended the changes that they had collected to the archive.
 SETTLING_SECONDS = 20
 
 
@@ -48,7 +48,7 @@ class Usage(NamedTuple):
 
 
 class Quiet(Operated):
-    """Has none of the shortened timers of the harness."""
+    """A cluster with the default timers, without any of the harness's shortened ones."""
 
     SHORT_TIMERS = {}
 
@@ -58,7 +58,7 @@ class Quiet(Operated):
             write_site(conf, {key: value for key, value in read_site(conf).items() if key not in ONE_MACHINE})
 
     def usage(self, prefix: str) -> Usage:
-        """Of the daemons whose names begin with `prefix`, since their start."""
+        """The usage of the daemons whose names begin with `prefix`, since their start."""
         pids = [daemon.child.pid for name, daemon in self.processes.items() if name.startswith(prefix)]
         written = (re.findall(r"\bwrite_bytes: (\d+)", pathlib.Path(f"/proc/{pid}/io").read_text())[0] for pid in pids)
         return Usage(sum(map(int, written)) / 1e6, sum(map(cpu_clock, pids)))
@@ -115,7 +115,9 @@ def cpu_seconds(it: Restorable) -> float:
 
 
 def give_files(it: Restorable) -> None:
-    """A checkpoint flushes the memtables. An OM without one would have no file to read, unlike any in production."""
+    """Gives the OM's database SST files, as any database in production has.
+
+    Otherwise only the OM with the archive would have files to read, because its checkpoints flush the memtables."""
     it.admin.run("freon", *CREATE, "-n", 10_000, "--prefix", "flushed")
     it.down("om1")
     it.up("om1")
@@ -123,7 +125,9 @@ def give_files(it: Restorable) -> None:
 
 
 def micros_per_key(binary: pathlib.Path, archived_first: bool, rounds: int, log_size: str) -> dict[str, tuple[float, float]]:
-    """Without and with the archive, in a new pair of clusters. Both are loaded at once, so that the machine disturbs them alike."""
+    """The cost per key without and with the archive, in a new pair of clusters.
+
+    Both clusters are loaded at once, so that the machine disturbs them alike."""
     with contextlib.ExitStack() as cleanup, ThreadPoolExecutor() as threads:
         clusters = {kind: cleanup.enter_context(started(binary, kind, log_size)) for kind in (archived_first, not archived_first)}
         costs = {}

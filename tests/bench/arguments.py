@@ -20,7 +20,7 @@ def setting(text: str) -> tuple[str, str]:
 
 
 class Parser(argparse.ArgumentParser):
-    """Has `--ozone`, unless `with_ozone` is false."""
+    """An argument parser that has the option `--ozone`, unless `with_ozone` is false."""
 
     def __init__(self, description: str | None, with_ozone: bool = True) -> None:
         super().__init__(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -28,7 +28,7 @@ class Parser(argparse.ArgumentParser):
             self.add_argument("--ozone", type=program, default=TARGET / "release/ozone", help="default: the release build")
 
     def add_settings(self, flag: str, description: str) -> None:
-        """Parsed into `settings`, a list of pairs."""
+        """Adds a repeatable option KEY=VALUE, which is parsed into `settings` as a list of pairs."""
         self.add_argument(flag, dest="settings", type=setting, action="append", default=[], metavar="KEY=VALUE", help=description)
 
     def add_fill_bucket(self) -> None:

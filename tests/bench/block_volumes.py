@@ -41,7 +41,7 @@ Round = dict[str, float]
 
 
 def rate(uri: str, megabytes: int, *options: str) -> float:
-    """In MB/s."""
+    """Runs fio, and returns its throughput in MB/s."""
     common = ("--ioengine=nbd", f"--uri={uri}", f"--size={megabytes}M", "--end_fsync=1", "--output-format=json")
     output = nbd.run("fio", "--name=load", *common, *options)
     job = json.loads(output[output.index("{") :])["jobs"][0]
@@ -49,7 +49,7 @@ def rate(uri: str, megabytes: int, *options: str) -> float:
 
 
 def alternate(sides: dict[str, Callable[[], Round]], rounds: int) -> dict[str, list[Round]]:
-    """Reverses the order of the sides after each round."""
+    """Measures each side in every round. The order is reversed after each round, so that no side always comes first."""
     results: dict[str, list[Round]] = {side: [] for side in sides}
     for number in range(rounds):
         for side in reversed(sides) if number % 2 else sides:
@@ -85,7 +85,7 @@ def throughput(builds: dict[str, nbd.Served], megabytes: int, rounds: int) -> No
     nbd.wait_until("nbdkit listens", lambda: listens(f"{HOST}:{port}"))
 
     def evict() -> None:
-        """Datanodes keep large chunks out of the page cache too."""
+        """Drops the file from the page cache. That makes the comparison fair, because datanodes keep large chunks out of it too."""
         with file.open("rb") as cached:
             os.posix_fadvise(cached.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
@@ -118,7 +118,7 @@ def latency(builds: dict[str, nbd.Served], rounds: int) -> None:
     for name, build in builds.items():
         build.disk("create", DISK, "--size", "1GB")
         clients[name] = build.connect(DISK)
-        # The first write takes the disk.
+        # The first write acquires the disk, so it is left out of the measurement.
         assert clients[name].write(0, b"x", nbd.FUA) == 0, "the first write has failed"
     table("Latency", "ms", alternate({**{name: partial(writes, client) for name, client in clients.items()}, "Key put": puts}, rounds), 2)
     for name, build in builds.items():
@@ -188,7 +188,7 @@ def main() -> None:
         builds = {name: nbd.served(stack.enter_context(temporary_clusters(binary))) for name, binary in binaries.items() if binary}
         it = builds[OURS]
         parts = {
-            # First, because datanodes delete the blocks of the other parts in the background.
+            # The latency is measured first, because datanodes delete the blocks of the other parts in the background.
             "latency": lambda: latency(builds, rounds),
             "throughput": lambda: throughput(builds, megabytes, rounds),
             "space": lambda: space(it),

@@ -58,7 +58,7 @@ class Commands:
 
 
 def output_of(command: subprocess.Popen[str]) -> str:
-    """Waits until it has succeeded."""
+    """Waits for a command, which must succeed, and returns its output."""
     try:
         output, _ = command.communicate()
     finally:
@@ -69,7 +69,7 @@ def output_of(command: subprocess.Popen[str]) -> str:
 
 
 class Bench(Separate):
-    """`binary` is the client. The daemons run it too, unless `programs` names another for them."""
+    """A cluster for a benchmark. The client runs `binary`, and so do the daemons, unless `programs` names another program for them."""
 
     def __init__(self, clusters: Clusters, settings: dict[str, Any], program: pathlib.Path | None = None, **members: int) -> None:
         super().__init__(clusters.binary, clusters.root, {"ozone.http.basedir": clusters.root} | settings, **members)
@@ -89,14 +89,14 @@ class Bench(Separate):
             self.wait_for("a pipeline", lambda: self.admin.pipelines("OPEN"), interval=0.5)
 
     def create_buckets(self, layouts: Mapping[str, str]) -> None:
-        """In the new volume `vol`, once the cluster takes writes."""
+        """Waits until the cluster accepts writes, and creates the volume `vol` with these buckets."""
         self.await_pipeline()
         self.run("sh", "volume", "create", "vol")
         for bucket, layout in layouts.items():
             self.run("sh", "bucket", "create", f"vol/{bucket}", "--layout", layout)
 
     def start_writer(self, seconds: int, *words: str) -> subprocess.Popen[str]:
-        """Four threads create empty keys in vol/other."""
+        """Starts a freon whose four threads create empty keys in vol/other."""
         load = ("--operation", "CREATE_KEY", "-t", 4, "-n", 100_000_000, "--duration", f"{seconds}s", "-v", "vol", "-b", "other")
         return self.client.spawn("freon", "ommg", *load, *words)
 
@@ -107,7 +107,7 @@ class Bench(Separate):
         return cpu_clock(self.processes["om1"].child.pid) * 1000
 
     def om_cost_ms(self, work: Callable[[], object], settle_seconds: float) -> float:
-        """Includes what the OM does for `settle_seconds` after the work."""
+        """The CPU time that the OM spends on `work`, including what it does in the `settle_seconds` afterwards."""
         before = self.om_cpu_ms()
         work()
         time.sleep(settle_seconds)
@@ -118,7 +118,7 @@ class Bench(Separate):
 def running(
     binary: pathlib.Path, settings: dict[str, Any], buckets: Mapping[str, str] | None = None, program: pathlib.Path | None = None, **members: int
 ) -> Iterator[Bench]:
-    """A cluster that takes writes. It has the volume `vol`, with `buckets`, whose values are layouts."""
+    """Yields a cluster that accepts writes. Its volume `vol` has `buckets`, which maps each name to a layout."""
     with temporary_clusters(binary) as clusters:
         cluster = clusters.start(Bench(clusters, settings, program, **members))
         cluster.create_buckets(buckets or {})

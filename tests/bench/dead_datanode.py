@@ -27,12 +27,12 @@ from tests.bench.measure import print_row
 from tests.harness import clients
 from tests.harness.process import Process, run
 
-# Keys that freon writes before anything is measured, for the just-in-time compilers.
+# freon writes this many keys before anything is measured, to warm up the just-in-time compilers.
 WARM_UP_KEYS = 1000
-# Keys after which a freon is up to speed, and how much longer than what is measured it runs, for reaching that.
+# A freon is up to speed after `READY_KEYS` keys. It runs `READY_SECONDS_MAX` longer than the measurement, to have time for those.
 READY_KEYS = 200
 READY_SECONDS_MAX = 40
-# The machine of a test may have less space than the 20 GB that a disk must keep free.
+# The test machine may have less space than the 20 GB that a disk must keep free.
 SETTINGS = {"hdds.datanode.volume.min.free.space": "1GB"}
 # A freon whose last keys wait for a hanging datanode ends within its clients' timeouts.
 FREON_END_SECONDS_MAX = 400
@@ -51,7 +51,7 @@ def read(file: pathlib.Path) -> list[Sample]:
 
 
 def leaders(cluster: Bench) -> list[str | None]:
-    """Of each open RATIS/THREE pipeline."""
+    """The leader of each open RATIS/THREE pipeline."""
     rows = [row for row in cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN") if len(row["nodes"]) == 3]
     return [next((cluster.admin.name(node) for node in row["nodes"] if node["id"] in str(row.get("leaderId"))), None) for row in rows]
 

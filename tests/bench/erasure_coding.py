@@ -34,7 +34,7 @@ Figures = dict[tuple[str, str], list[float]]
 
 
 def isal_rate(data: int, parity: int) -> float:
-    """Decoding is the same call with another matrix."""
+    """ISA-L's encoding rate. It also stands for decoding, which is the same call with another matrix."""
     isal = ctypes.CDLL("libisal.so.2")
     matrix, tables = ctypes.create_string_buffer((data + parity) * data), ctypes.create_string_buffer(32 * data * parity)
     isal.gf_gen_cauchy1_matrix(matrix, data + parity, data)

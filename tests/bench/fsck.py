@@ -32,7 +32,7 @@ def main() -> None:
         clusters.start(cluster)
         Commands(cluster).run("freon", "ockg", "-n", options.keys, "-t", 256, "-s", "100B")
         measure(cluster)
-        # The worst case: every key is a finding.
+        # Truncating the packs gives the worst case, in which fsck has a finding for every key.
         for pack in cluster.root.rglob("*.pack"):
             os.truncate(pack, 0)
         measure(cluster)

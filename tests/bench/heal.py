@@ -1,10 +1,12 @@
-"""What it takes to heal an Ozone Manager that missed more than the log still has.
+"""What it takes to heal an Ozone Manager that has missed more entries than the Raft log still has.
 
-  tests/bench/run heal [--keys 1000000]
+    tests/bench/run heal [--keys 1000000]
 
-Three Ozone Managers; one is stopped, keys are made (no data), the log is purged, and the one starts again. Prints as Markdown: seconds until
-it follows again, bytes that it received beside those that came to the leader's database meanwhile, the most disk space that it took beside
-what it has in the end, and what a writer sees before and during it.
+One of three Ozone Managers is stopped, empty keys are created, the log is purged, and the stopped member starts again. Prints Markdown:
+  - the seconds until that member follows again;
+  - the bytes that it received, beside those that were added to the leader's database meanwhile;
+  - its peak disk usage, beside its usage in the end;
+  - the latencies of a writer before and during the healing.
 """
 
 import contextlib
@@ -26,7 +28,7 @@ SETTINGS = {
 
 
 def size(cluster: Bench, name: str) -> int:
-    """Of everything that belongs to the database of a member, a file with two names once."""
+    """The bytes of all files of a member's database. A file with several hard links counts once."""
     files = {}
     for path in (cluster.root / "data" / name).glob("om.db*/**/*"):
         with contextlib.suppress(FileNotFoundError):

@@ -19,14 +19,14 @@ from tests.bench.measure import cpu_clock, daemons, print_row
 from tests.bench.s3 import gateway_settings, start_gateway
 from tests.harness.ports import HOST, free_ports
 
-# Pipelines are created and spare threads end in this time.
+# Within this time after the start, the pipelines are created and spare threads end.
 SETTLE_SECONDS = 40
 
 
 @contextlib.contextmanager
 def idle_cluster(binary: pathlib.Path) -> Iterator[Bench]:
     port = free_ports(2)
-    # The harness shortens this interval.
+    # This restores the default, which the harness shortens.
     settings = gateway_settings(port) | {"hdds.heartbeat.interval": "30s"}
     with running(binary, settings, oms=3, scms=3, datanodes=5) as cluster:
         start_gateway(cluster, f"{HOST}:{port}")
@@ -35,7 +35,7 @@ def idle_cluster(binary: pathlib.Path) -> Iterator[Bench]:
 
 
 def switches(cluster: Bench) -> collections.Counter[tuple[str, str, str]]:
-    """By daemon, thread name and thread id."""
+    """The voluntary context switches by daemon, thread name and thread id."""
     counts: collections.Counter[tuple[str, str, str]] = collections.Counter()
     for daemon, process in cluster.processes.items():
         for thread in pathlib.Path(f"/proc/{process.child.pid}/task").glob("*"):

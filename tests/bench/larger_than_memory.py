@@ -1,11 +1,12 @@
 """Ozone Managers with more keys than they have memory for.
 
-  tests/bench/run larger-than-memory [--keys 1000000 100000000] [--memory 2]
+    tests/bench/run larger-than-memory [--keys 1000000 100000000] [--memory 2]
 
-For each number of keys: three Ozone Managers, of which each may use so many GB, files in the memory of the system included (control groups; none
-with --memory 0). The keys are rows that `cargo bench -p benches --bench fill_bucket` writes while they are down. Prints as Markdown how
-long a start takes, how long lookups of names all over the bucket, pages and writes, what memory that takes, and how a third member is
-healed that has none of the keys.
+For each number of keys it starts three Ozone Managers. A control group limits each to --memory GB, including the page cache; 0 sets no limit. The
+keys are rows that `cargo bench -p benches --bench fill_bucket` writes while the Ozone Managers are down.
+
+Prints Markdown: the times of a start, of random lookups, of listing pages and of writes, the memory that these take, and how a third member that
+has none of the keys is healed.
 """
 
 import contextlib
@@ -42,7 +43,7 @@ class Namespace:
         self.cluster, self.keys, self.limits = cluster, keys, limits
 
     def lookups(self):
-        """Of names all over the bucket."""
+        """Starts a freon that looks up random names from all over the bucket."""
         words = ("-v", "vol", "-b", "keys", "--duration", f"{LOOKUP_SECONDS}s", "-t", 8, "-n", self.keys, "--random")
         return self.cluster.client.spawn("freon", "ommg", "-o", "GET_KEYINFO", *words)
 
@@ -55,13 +56,13 @@ class Namespace:
         for file in first.iterdir():
             with file.open("rb") as opened:
                 os.fsync(opened.fileno())
-                # What is read from now on counts for the member that reads it.
+                # The files are dropped from the page cache, so that their pages are charged to the member that reads them next.
                 os.posix_fadvise(opened.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        # Files of rows never change.
+        # SST files never change, so the two members can share them as hard links.
         shutil.copytree(first, second, copy_function=lambda a, b: os.link(a, b) if a.endswith(".sst") else shutil.copy2(a, b))
 
     def start(self, name):
-        """Seconds until it answers."""
+        """Starts a member, and returns the seconds until it responds."""
         began = time.monotonic()
         process = self.cluster.start_daemon(name)
         if name in self.limits:

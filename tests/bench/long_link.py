@@ -30,7 +30,7 @@ STREAM_BYTES = 96 * MB
 MINIO_PORT, MINIO_START_SECONDS = 9000, 15
 # Rows of s3_load.go.
 LOADS = {"put10k-alone": "PUT, one client", "put10k-crowd": "PUT, 32 clients", "get10k-alone": "GET, one client", "get10k-crowd": "GET, 32 clients"}
-# From linux/if_tun.h: a TUN device with virtio headers, which takes segments with an open checksum.
+# These constants from linux/if_tun.h create a TUN device with virtio headers, which accepts segments whose checksum is not computed yet.
 TUNSETIFF, TUNSETOFFLOAD, DEVICE_FLAGS, OFFLOADS = 0x400454CA, 0x400454D0, 0x0001 | 0x1000 | 0x4000, 0x1 | 0x2
 
 # An address, an access key and its secret.

@@ -1,12 +1,15 @@
-"""A bucket of one million keys: how long it takes to list, to delete in one call and to restart over it.
+"""A bucket of one million keys: how long it takes to list it, to delete it in one call, and to restart the OM that has it.
 
-  tests/bench/run million [--keys 1000000] [LAYOUT ...]
+    tests/bench/run million [--keys 1000000] [LAYOUT ...]
 
-Starts our SCM, OM and three datanodes as separate processes. For each layout (`fso`, `obs`) it makes the keys with our `freon omkg`
-(ten folders; no data), then prints as Markdown: the time of a page of 1000 keys at the begin and deep in the bucket, from the start of the
-OM to its first answer after SIGTERM and after SIGKILL, and what a writer in another bucket (`freon ommg`, four threads) sees while all
-keys are deleted: `fs -rm -r -skipTrash` of the one folder above all, or `bucket delete -r` where there are no folders. It ends when the
-bucket uses nothing any more. The clean-up services run each 5 s instead of each minute.
+Starts an SCM, an OM and three datanodes as separate processes, with deleting services that run every 5 s instead of every minute. For each layout
+(`fso`, `obs`), `freon omkg` creates the empty keys in ten directories. Prints Markdown:
+  - the time of a page of 1000 keys, at the beginning of the bucket and deep in it;
+  - the time from the start of the OM to its first response, after SIGTERM and after SIGKILL;
+  - the latencies of a writer in another bucket (`freon ommg`, four threads) while all keys are deleted.
+
+The keys are deleted by `fs -rm -r -skipTrash` of their top directory, or by `bucket delete -r` in a layout without directories. The benchmark ends
+when the bucket's usage is zero.
 """
 
 import json
@@ -32,7 +35,7 @@ SETTINGS = {
 
 
 class Steps:
-    """Each yields rows of the table."""
+    """The steps of the benchmark, each of which yields rows of the table."""
 
     def __init__(self, cluster):
         self.cluster, self.run = cluster, cluster.run

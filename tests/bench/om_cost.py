@@ -24,7 +24,7 @@ ALL = "All threads"
 PREFIX = "random"
 RANDOM_KEYS = ("freon", "ockrw", "-v", "vol", "-b", "keys", "--prefix", PREFIX, "--threads", "32")
 LOOKUPS = (*RANDOM_KEYS, "--percentage-read", "100", "--read-metadata-only")
-# A block of the database has about a hundred keys.
+# A block of the database has about a hundred keys, so one random lookup per 25 keys brings nearly all blocks into the cache.
 KEYS_PER_WARM_UP_LOOKUP = 25
 
 

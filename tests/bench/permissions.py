@@ -23,7 +23,7 @@ PLAIN, ENFORCED, BASELINE = "Not enforced", "Enforced", "Baseline"
 
 
 def cpu_nanoseconds(under: Ozonide) -> collections.Counter[str]:
-    """By thread, because the total of a process counts in steps of 10 ms."""
+    """The OM's CPU time by thread. It is read per thread, because the total of a process counts only in steps of 10 ms."""
     found: collections.Counter[str] = collections.Counter()
     for thread in pathlib.Path(f"/proc/{daemons(under, under.oms)[0]}/task").iterdir():
         with contextlib.suppress(OSError):

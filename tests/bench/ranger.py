@@ -32,7 +32,7 @@ VARIANTS = {
 
 
 def policies(count: int) -> list[Json]:
-    """A third each are for other volumes, for other buckets of the volume, and for other directories of the bucket."""
+    """Creates `count` policies. A third each are for other volumes, other buckets of the volume, and other directories of the bucket."""
     paths = ("team{}/*/*", "vol/project{}/*", "vol/data/dir{}/*")
     others = [policy(paths[number % 3].format(number), [item(f"@team{number}")], [item(f"user{number}", "delete")]) for number in range(count - 3)]
     return [policy("*/*/*", [item("{OWNER}")]), policy("vol", [item("@public", "read")]), policy("vol/data/*", [item("%readers", "read")]), *others]

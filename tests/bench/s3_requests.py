@@ -12,7 +12,7 @@ SMALL_OBJECTS = 1000
 
 class Client:
     def __init__(self, endpoint: str, access_key: str, secret: str) -> None:
-        # A benchmark may add the environment that has them only when it runs.
+        # boto3 is imported late, because a benchmark may add the virtual environment that has it only when it runs.
         import boto3
         from botocore.config import Config
 

@@ -19,14 +19,14 @@ from tests.bench.measure import fill_bucket, print_row, wait_until
 from tests.harness.ports import listens
 
 LAYOUTS = {"flat": OBS, "tree": FSO}
-# Longer than rows gather for a flush.
+# This is longer than the OM collects rows before it flushes them.
 SETTLE_SECONDS = 0.3
 QUERIES_PER_ROUND = 10
 
 
 @contextlib.contextmanager
 def with_models(binary: pathlib.Path) -> Iterator[Bench]:
-    """Each bucket has one key."""
+    """Yields a running cluster in which each bucket has one key, named `model`."""
     with running(binary, {}, LAYOUTS) as cluster:
         for bucket in LAYOUTS:
             cluster.run("sh", "key", "put", f"vol/{bucket}/model", __file__)

@@ -1,6 +1,6 @@
 """Short runs of the benchmarks of every interface, from which `tools/package --pgo` learns which code is hot.
 
-What they leave out is optimized for size, so add a new hot path here. Needs a JDK 17, Maven and Go.
+Code that these runs do not reach is optimized for size, so add a new hot path here. Needs a JDK 17, Maven and Go.
 """
 
 import os

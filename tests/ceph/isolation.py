@@ -1,6 +1,7 @@
-"""A plugin for the pytest that runs ceph/s3-tests, with which its tests can run side by side and one failure causes no other.
+"""A plugin for the pytest that runs ceph/s3-tests, so that its tests can run side by side and one failure causes no other.
 
-Each test gets its own bucket prefix, and only its body decides its outcome. A line with both is appended to the file in S3_OUTCOMES.
+Each test gets its own bucket prefix, and only its body decides its outcome. A line with the name and the outcome of each test is appended to the
+file in S3_OUTCOMES.
 """
 
 import contextlib
@@ -14,7 +15,7 @@ import s3tests.functional as suite
 from botocore.exceptions import BotoCoreError, ClientError
 
 IS_ALONE = "PYTEST_XDIST_WORKER" not in os.environ
-# A test may leave a bucket that Object Lock or a policy keeps from being deleted.
+# Cleaning up may fail, because a test may leave a bucket that Object Lock or a policy keeps from being deleted.
 BEST_EFFORT = contextlib.suppress(BotoCoreError, ClientError)
 
 
@@ -54,7 +55,7 @@ suite.setup, suite.teardown, suite.nuke_bucket = begin_test, end_test, remove_bu
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    # The process that starts the workers gets all of their reports.
+    # Only the process that starts the workers writes outcomes, because it gets all of their reports.
     if IS_ALONE and report.when != "teardown" and (report.when == "call" or not report.passed):
         with open(os.environ["S3_OUTCOMES"], "a") as outcomes:
             print(report.nodeid.removeprefix("s3tests/functional/"), report.outcome, sep="\t", file=outcomes)

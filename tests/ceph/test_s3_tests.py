@@ -17,14 +17,15 @@ from tests.s3.gateway import ACCESS_CONTROL, ENCRYPTED_SECRETS, MASTER_KEYS, S3C
 from tests.s3.provider import Provider
 
 HERE = pathlib.Path(__file__).parent
-# The public scores of Apache Ozone count these, unless they skip.
+# The published scores of Apache Ozone count the tests with these markers, except those that skip.
 ELIGIBLE, ELIGIBLE_COUNT = "not fails_on_aws and not auth_aws2", 724
 DAY_SECONDS = 5
 # The user of each section of the suite's configuration.
 USERS = {"s3 main": "main", "s3 alt": "alt", "s3 tenant": "tenant", "iam": "iam", "iam root": "account1", "iam alt root": "account2"}
 ADMINISTRATORS = ",".join([getpass.getuser(), "iam", "account1", "account2"])
 SETTINGS = ACCESS_CONTROL | MASTER_KEYS | ENCRYPTED_SECRETS | {"ozonide.s3.lifecycle.day": f"{DAY_SECONDS}s", "ozone.administrators": ADMINISTRATORS}
-# The first needs a user without buckets, and the others change the policies of a shared user, or the one provider.
+# These tests cannot run beside others. `FIRST` needs a user without buckets, and those of `LAST` change the policies of a shared user, or the only
+# provider.
 FIRST, LAST = "test_list_buckets_paginated", "(test_iam.py or test_sts.py)"
 # Each round has a selection and a number of workers.
 ROUNDS = {FIRST: 0, f"not {FIRST} and not {LAST}": 3, LAST: 0}
@@ -65,7 +66,7 @@ def test_only_the_expected_tests_fail(clusters: Clusters, pytestconfig: pytest.C
     file.touch()
     environment = os.environ | {"S3TEST_CONF": str(write_configuration(cluster, provider)), "S3_OUTCOMES": str(file), "PYTHONPATH": str(HERE)}
     environment |= {"AWS_DEFAULT_REGION": "us-east-1", "AWS_MAX_ATTEMPTS": "2", "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": "*"}
-    # Otherwise each of its processes would compile the suite again.
+    # Bytecode is cached, because otherwise each pytest process would compile the suite again.
     environment |= {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(TARGET / "python/bytecode")}
     environment.pop("PYTEST_XDIST_WORKER", None)
     # One test waits 900 s for its credentials to expire.

@@ -23,7 +23,7 @@ HERE = pathlib.Path(__file__).parent
 
 @pytest.fixture(scope="session")
 def node_modules() -> pathlib.Path:
-    """They are installed outside the repository."""
+    """Installs the npm packages outside the repository, and returns their directory."""
     require_programs("node", "npm")
     if int(run("node", "--print", "parseInt(process.versions.node)").stdout) < 20:
         raise Unavailable("Node.js must be at least version 20")
@@ -60,7 +60,7 @@ def run_cases(clusters: Clusters, node_modules: pathlib.Path, subtests: pytest.S
             finally:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(node.pid, signal.SIGTERM)
-        # Node copies the control characters of a message into its XML.
+        # Control characters are removed, because Node copies them from a message into its XML, where they are invalid.
         cases = list(ElementTree.fromstring(re.sub(r"[\x00-\x08\x0b-\x1f]", "", report.read_text())).iter("testcase"))
         for case in cases:
             with subtests.test(case.get("name")):

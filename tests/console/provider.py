@@ -19,14 +19,14 @@ class LoginProvider(provider.Provider):
         self.RequestHandlerClass = Handler
         # The authorization request behind each code and token.
         self.requests: dict[str, dict[str, str]] = {}
-        # On a busy machine, creating it takes longer than the console waits.
+        # The key is created now, because on a busy machine that takes longer than the console waits for a response.
         self.key("first")
         self.reset()
 
     def reset(self) -> None:
         self.is_down, self.id_token_seconds = False, 600
         self.claims: dict[str, Any] = {"groups": ["staff", "operators"]}
-        # What only UserInfo has. With it, the ID token has no groups.
+        # The claims that only UserInfo returns. If this is set, the ID token has no groups.
         self.user_info: dict[str, Any] | None = None
         self.user_info_status = 200
         self.advertised_scopes, self.rejected_scope = ["openid", "profile", "email"], ""
@@ -50,7 +50,7 @@ class LoginProvider(provider.Provider):
         return token
 
     def grant(self, form: dict[str, str]) -> dict[str, object]:
-        """Each code and refresh token works once."""
+        """Handles a token request. Each code and each refresh token works only once."""
         if not (request := self.requests.pop(form.get("code") or form["refresh_token"], None)):
             return {"error": "invalid_grant"}
         if not set(form.get("scope", "").split()) <= set(request["scope"].split()):

@@ -8,7 +8,7 @@ from tests.harness.apache_hdfs import Client
 from tests.harness.cluster import Cluster
 from tests.harness.configuration import write_site
 
-# Each with its exit code and a part of its output.
+# Each command with its exit code and a part of its output.
 COMMANDS = [
     ("-mkdir -p ofs://a/vol1/fso/dfs/sub", 0, ""),
     ("-put file ofs://a/vol1/fso/dfs/one", 0, ""),

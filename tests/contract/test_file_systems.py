@@ -41,7 +41,7 @@ def test_contract_tests_pass(cluster: Cluster, client: Client, system: str, note
 
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_corner_cases_match_java_ozone(cluster: Cluster, client: Client, system: str, pytestconfig: pytest.Config) -> None:
-    """Some 350 calls of the file system API, a job and DistCp among them."""
+    """Makes some 350 calls of the file system API, including a job and DistCp."""
     uri, _, directory, target = (text.format(om=cluster.om) for text in SYSTEMS[system])
     text = client.run("Corners", uri, directory, target, seconds=SECONDS_MAX).replace(cluster.om, "<om>")
     for before in ("/user/", ".Trash/", "user="):

@@ -22,7 +22,7 @@ def test_the_file_sink_resumes_with_every_row_once(clusters: Clusters, layout: s
     site.compile("FlinkRows.java")
     printed = site.run("engine", *site.java("FlinkRows", site.uri + HOME, str(checkpointed), str(ROWS)))
     assert printed == f"resumed at {checkpointed}\n"
-    # With a second file, the sink would not have continued the first.
+    # There must be only one file, because a second would mean that the sink has not continued the first.
     owners = site.owners(f"{HOME}/rows")
     assert list(owners.values()) == [USER] and min(owners).startswith("part-")
     assert site.webhdfs("GET", f"{HOME}/rows/{min(owners)}", "OPEN").splitlines() == [f"row {number}" for number in range(ROWS)]

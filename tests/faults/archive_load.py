@@ -30,7 +30,7 @@ class Writer(threading.Thread):
     def __init__(self, cluster: Operated, name: str) -> None:
         super().__init__(name=name, daemon=True)
         self.objects, self.random = cluster.objects, random.Random(f"{cluster.options.seed} {name}")
-        # Of each object: its digests, `None` for a deletion, with the time of the acknowledgement.
+        # The writes of each object: the digest, or `None` for a deletion, and the time of the acknowledgement.
         self.history: dict[str, list[tuple[str | None, float]]] = {}
         self.stopped = threading.Event()
 
@@ -55,7 +55,7 @@ class Writer(threading.Thread):
         return [digest(body) if status == 200 else None]
 
     def verify(self, cluster: Operated, lost_at: float) -> float:
-        """Returns the age of the oldest acknowledged write that is gone. What was found must stay."""
+        """Returns the age of the oldest acknowledged write that is lost. Whatever it finds must also be there at the next call."""
         oldest = 0.0
         for name, writes in self.history.items():
             (found,) = cluster.until(f"{name} is readable", lambda name=name: self.read(name))
@@ -68,7 +68,7 @@ class Writer(threading.Thread):
 
 
 class Features:
-    """One use of each feature that has rows of its own."""
+    """Uses each feature that has its own rows in the OM's database once."""
 
     def __init__(self, cluster: Operated, name: str) -> None:
         self.cluster, self.name, run = cluster, name, cluster.admin.run
@@ -109,7 +109,7 @@ class Features:
 
     @contextlib.contextmanager
     def nbd_server(self) -> Iterator[int]:
-        """It lacks the journal of an earlier one. Yields its port."""
+        """Runs an NBD server that lacks the journal of any earlier one, and yields its port."""
         cluster, port = self.cluster, free_ports(1)
         address = f"{HOST}:{port}"
         own = {"address": address, "http.enabled": "false", "journal.dir": cluster.root / "journal", "tls.dir": self.server_tls}

@@ -20,11 +20,11 @@ from tests.harness.settings import FREQUENT_CLEANUPS, MINUTE
 
 DAY = 86_400
 YEAR = 365 * DAY
-# The daily services see a fault too. Nothing expires within a day.
+# The daily services run often, so that they also run during a fault. Nothing is due to expire within a day.
 SETTINGS = FREQUENT_CLEANUPS | {"fs.trash.interval": 1440, "fs.trash.checkpoint.interval": 0.05}
 # The daemons compare their clocks every 5 s, and an OM learns those of the datanodes one round later.
 COMPARISON_SECONDS = 11
-# Then each service that lets something expire runs once.
+# After the comparison, each service that lets something expire runs once within a minute.
 EXPIRY_SECONDS = COMPARISON_SECONDS + MINUTE
 RETENTION = (
     b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
@@ -33,7 +33,7 @@ RETENTION = (
 
 
 class Clocked(Machines):
-    """`layout` has the daemons of each machine. They share its clock and its boot id."""
+    """`layout` lists the daemons of each machine. They share that machine's clock and boot id."""
 
     def __init__(self, clusters: Clusters, layout: dict[str, list[str]]) -> None:
         self.machine_of = {name: machine for machine, names in layout.items() for name in names}
@@ -95,7 +95,7 @@ class Perishables:
     def s3(
         self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None, expected: int = 200
     ) -> tuple[http.client.HTTPMessage, str]:
-        """The request is not dated, so that a gateway with a wrong clock accepts it."""
+        """Sends an S3 request without a date, so that a gateway with a wrong clock accepts it."""
         usual = {"Authorization": "AWS alice:any", "Content-MD5": base64.b64encode(hashlib.md5(body).digest()).decode()}
         with contextlib.closing(http.client.HTTPConnection(self.gateway.s3_address, timeout=self.cluster.options.patience)) as connection:
             connection.request(method, path, body, usual | (headers or {}))
@@ -115,7 +115,7 @@ class Perishables:
         return [it["name"] for it in json.loads(self.cluster.admin.run("sh", "snapshot", "list", BUCKET))]
 
     def add(self) -> float:
-        """Adds one of each kind. Returns by how many seconds the date of the new object is ahead."""
+        """Adds one item of each kind. Returns by how many seconds the date of the new object is ahead."""
         name, admin = f"item-{len(self.names):02}", self.cluster.admin
         self.names.append(name)
         self.s3("PUT", f"/logs/{name}", b"data")
@@ -129,7 +129,9 @@ class Perishables:
         return ahead
 
     def await_expiry(self) -> None:
-        """An object that is due expires. Buckets are scanned by name, so the rules of the others have been applied too."""
+        """Waits until an object that is due has expired.
+
+        Buckets are scanned in the order of their names, so by then the rules of the other buckets have been applied too."""
         self.s3("PUT", "/witness/due")
         self.set_rule("witness", "<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>")
         self.cluster.until("an object that is due expires", lambda: not self.keys("/witness"))

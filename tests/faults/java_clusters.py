@@ -1,4 +1,6 @@
-"""The directories of Java clusters in golden/clusters. They name their ports, so a test that starts on them needs `private_namespaces`."""
+"""The recorded directories of Java clusters in golden/clusters.
+
+Their configurations have fixed ports, so a test that starts on them needs `private_namespaces`."""
 
 import hashlib
 import pathlib

@@ -22,7 +22,7 @@ class LocalRun(Cluster):
         return self.spawn("local", *settings, "local", "run", "--data-dir", str(self.data), *map(str, options))
 
     def start(self, *options: object) -> None:
-        """With three OMs and three SCMs."""
+        """Starts the cluster with three OMs and three SCMs."""
         (self.root / "local.log").touch()
         starts = self.log("local").count(READY)
         process = self.launch("--om", 3, "--scm", 3, *options)

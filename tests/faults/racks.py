@@ -16,16 +16,16 @@ from tests.harness.settings import WITH_JAVA_DAEMONS
 from tests.lockstep.control import is_virtual
 
 KEY_BYTES = 300_000
-# Keys that are written before containers are closed.
+# This many keys are written before each closing of the containers.
 KEYS = 60
-# Writers get 150 s, and the command and its report take a heartbeat each.
+# SCM gives writers 150 s before it closes a container, and the command and its report take a heartbeat each.
 CLOSE_SECONDS_MAX = 240
 
 
 class Racks(Machines):
     """The daemons whose names begin with one of `java` are Java Ozone's. Commands and load are always Ozonide's."""
 
-    # In real time the tests are benchmarks, and these keep the wait for timers out of their results.
+    # In real time the tests are benchmarks, and these settings keep the wait for timers out of their results.
     SHORT_TIMERS = {
         "ozone.scm.stale.node.interval": "6s",
         "ozone.scm.dead.node.interval": "10s",
@@ -33,7 +33,7 @@ class Racks(Machines):
         "hdds.scm.replication.thread.interval": "5s",
         "hdds.scm.replication.under.replicated.interval": "5s",
         "hdds.scm.replication.over.replicated.interval": "5s",
-        # A replication command without a result is sent again after so long.
+        # A replication command without a result is sent again after this long.
         "hdds.scm.replication.event.timeout": "40s",
         "hdds.scm.replication.event.timeout.datanode.offset": "10s",
         "ozone.scm.close.container.wait.duration": "1s",
@@ -87,10 +87,10 @@ class Racks(Machines):
         return {name: node["networkLocation"] for name, node in known if node["healthState"] == "HEALTHY" and node["opState"] != "DECOMMISSIONED"}
 
     def replicas(self, ids: list[int]) -> dict[int, dict[str, int]]:
-        """Of each container, the bytes of its closed replicas on datanodes in service."""
+        """For each container, the bytes of its closed replicas on datanodes in service."""
         in_service, found = self.in_service(), {}
         for start in range(0, len(ids), 100):
-            # With a further id, which does not exist, even one container is printed as a list.
+            # An id that does not exist is added, so that the command prints a list even for one container.
             listed = self.admin.attempt("admin", "container", "info", "--json", *ids[start : start + 100], 1_000_000_000).stdout
             for row in json.loads(re.sub(r",\s*\]\s*$", "]", listed)):
                 closed = {self.admin.name(it["datanodeDetails"]): it["bytesUsed"] for it in row["replicas"] if it["state"] == "CLOSED"}
@@ -102,7 +102,7 @@ class Racks(Machines):
         return sorted({name for names in self.replicas(self.filled).values() for name in names} & self.processes.keys())
 
     def directories(self) -> dict[int, set[pathlib.Path]]:
-        """Of each container, on the remaining disks of running datanodes."""
+        """The directories of each container on the remaining disks of running datanodes."""
         found = collections.defaultdict(set)
         for name in self.processes.keys() & set(self.datanodes):
             for path in (self.root / "data" / name).glob("disk*/hdds/*/current/containerDir*/[0-9]*"):
@@ -110,7 +110,7 @@ class Racks(Machines):
         return found
 
     def unhealthy(self, ids: list[int]) -> list[int]:
-        """Those with fewer than three replicas, or with all in one of several racks."""
+        """The containers that have fewer than three replicas, or all replicas in one of several racks."""
         replicas, racks = self.replicas(ids), self.in_service()
         racks_min = min(2, len(set(racks.values())))
         return [id for id, names in replicas.items() if len(names) < 3 or len({racks[name] for name in names if name in racks}) < racks_min]
@@ -120,7 +120,7 @@ class Racks(Machines):
         keys = 0
 
         def are_closed() -> bool:
-            # Some were allocated for writers that ended first, and hold nothing.
+            # Containers without keys are ignored. They were allocated for writers that ended before they wrote to them.
             rows = [row for row in self.admin.container_rows() if row["numberOfKeys"]]
             self.filled = [row["containerID"] for row in rows]
             return sum(row["numberOfKeys"] for row in rows) == keys and not self.unhealthy(self.filled)

@@ -35,7 +35,7 @@ class SmallDisks(Machines):
         self.objects = Objects(self)
         self.random = random.Random(options.seed)
         self.sizes: dict[str, int] = {}
-        # A write that timed out may still be committed.
+        # The objects whose write has timed out. Such a write may still be committed.
         self.unacknowledged: list[str] = []
         self.last_error = ""
 
@@ -64,13 +64,13 @@ class SmallDisks(Machines):
         return True
 
     def leave_free(self, free_bytes: int) -> None:
-        """Other software takes the rest of every disk for good."""
+        """Permanently takes all but `free_bytes` of every disk, as other software might."""
         for disk, point in self.disks.points.items():
             if (excess := self.free(disk) - free_bytes) > 0:
                 run("fallocate", "--length", excess, point / "others")
 
     def take_all_space(self, *disks: str) -> None:
-        """As other software would."""
+        """Fills these disks completely, as other software might."""
         for disk in disks:
             self.expect_errors(*(f"^{disk.split('/')[0]}: .*{error}" for error in logs.DISK_FULL))
             self.disks.fill(disk, 0)
@@ -118,7 +118,7 @@ class SmallDisks(Machines):
         self.unacknowledged.clear()
 
     def verify(self) -> str:
-        """Every acknowledged object reads back. The time limit is per object, since there are thousands."""
+        """Checks that every acknowledged object reads back. The time limit is per object, since there are thousands."""
 
         def read(name: str) -> None:
             data = self.until(f"{name} can be read", lambda: self.objects.s3("GET", f"/{name}"))
@@ -128,7 +128,7 @@ class SmallDisks(Machines):
             return f"all {len(list(pool.map(read, self.sizes)))} acknowledged objects read back"
 
     def slowest_write(self, sizes: list[int], seconds: float) -> float:
-        """Writes for some time, without a failure. Returns the longest duration in seconds."""
+        """Writes for `seconds`, and returns the duration of the slowest write. No write may fail."""
         end = time.monotonic() + seconds
 
         def client(size: int) -> float:

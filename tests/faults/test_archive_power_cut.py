@@ -12,7 +12,7 @@ from tests.harness.operated import remove
 pytestmark = pytest.mark.virtual
 
 DISK_BYTES = 25 << 30
-# Packed blocks, whose data are in the Raft log, and blocks with files of their own.
+# These sizes give both packed blocks, whose data are in the Raft log, and blocks with files of their own.
 SIZES = [1, 1_000, 10_000, 10_000, 300_000, 1_500_000]
 
 

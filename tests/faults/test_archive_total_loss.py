@@ -27,7 +27,7 @@ METRICS_TOKEN = "scraper"
 
 
 class Wide(Operated):
-    """Erasure-coded keys can be repaired after two losses."""
+    """A cluster with enough datanodes to repair erasure-coded keys after two losses."""
 
     DATANODES = 7
 
@@ -50,7 +50,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
             cluster.up(leader)
         cluster.on("om2", "admin", "archive", "test")
         time.sleep(LOAD_SECONDS)
-        # A datanode with the end of the log.
+        # The victim is a datanode that has the end of the archive's log.
         newest = max(row["containerID"] for row in cluster.admin.query("container", "list", "--all") if row["owner"].endswith("#archive"))
         victim, cluster_id = min(cluster.until("it has replicas", lambda newest=newest: cluster.admin.replicas(newest))), cluster.cluster_id()
         lost_at = time.monotonic()
@@ -78,7 +78,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
 
 
 def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
-    """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
+    """Under load and failovers, a secure cluster twice loses all OMs, all SCMs and a datanode. Every write older than 2 s must be back."""
     cluster = clusters.add(Wide(clusters.options, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY | new_key(clusters.root))).start_with_objects()
     cluster.up(*cluster.datanodes[3:])
     cluster.await_registration(*cluster.datanodes)
@@ -88,7 +88,7 @@ def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
 
 
 def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
-    """Followers append rarely. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
+    """Followers rarely append to the archive. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
     settings = new_key(clusters.root) | {"hdds.prometheus.endpoint.token": METRICS_TOKEN}
     cluster = clusters.add(Operated(clusters.options, settings)).start_with_objects()
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
@@ -123,7 +123,7 @@ def appends(cluster: Operated, om: str) -> int:
 
 @pytest.mark.hosts
 def test_the_archive_rebuilds_a_cluster_with_kerberos(clusters, note):
-    """The same with Kerberos, on three machines with host names."""
+    """A cluster with Kerberos, on three machines with host names, twice loses all OMs, all SCMs and a datanode."""
     cluster, _ = kerberized(clusters, FREQUENT_ARCHIVE_CHECKPOINTS | NBD_PROXY)
     cluster.POLL_SECONDS = Operated.POLL_SECONDS
     cluster.add_gateway()

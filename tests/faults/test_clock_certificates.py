@@ -17,7 +17,9 @@ pytestmark = pytest.mark.virtual
 
 
 def test_a_datanode_beside_a_leader_with_a_wrong_clock_gets_a_valid_certificate(clusters: Clusters) -> None:
-    """It takes its own for invalid, and replaces it. If clients rejected the new one, writes to its pipelines would wait for 10 s."""
+    """By its wrong clock, the datanode takes its certificate for invalid and replaces it.
+
+    If clients rejected the new certificate, writes to the datanode's pipelines would wait for 10 s."""
     cluster = clusters.add(Clocked(clusters, {machine: [f"om{machine}", f"scm{machine}", f"dn{machine}"] for machine in "123"}))
     keys, source = cluster.root / "keys", cluster.root / "source"
     source.write_bytes(os.urandom(200_000))

@@ -1,4 +1,4 @@
-"""What was dated while a lone clock was ahead does no harm after the correction. Needs root."""
+"""Timestamps from a time when the only clock was ahead do no harm after its correction. Needs root."""
 
 import datetime
 import re
@@ -14,7 +14,7 @@ from tests.harness.machines import BUCKET
 
 pytestmark = pytest.mark.virtual
 
-# More than two rounds of the trash emptier.
+# This is more than two rounds of the trash emptier.
 EMPTIER_SECONDS = 8
 
 
@@ -107,7 +107,7 @@ def test_expunge_goes_by_the_time_zone_of_the_ozone_manager(clusters: Clusters, 
 
 
 def test_touch_goes_by_the_cluster_time(clusters: Clusters) -> None:
-    """Lifecycle rules count from the modification time, so a client that is behind would have the file deleted."""
+    """Lifecycle rules count from the modification time, so a time from a client whose clock is behind would get the file deleted."""
     cluster = lone_machine(clusters, {})
     cluster.admin.run("fs", "-touch", f"{BUCKET}/kept")
     cluster.clock.jump("client", -YEAR)

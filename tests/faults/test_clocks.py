@@ -13,7 +13,7 @@ DATE_ERROR_SECONDS_MAX = 60
 
 
 def endure(cluster: Clocked, data: Perishables, machine: str, error_seconds: int) -> None:
-    """The cluster goes on by the right time, during the fault and after it."""
+    """Sets a machine's clock wrong and corrects it. The cluster must go by the right time both during the fault and after it."""
     print(f"the clock of {machine} is off by {error_seconds} s")
     cluster.clock.jump(machine, error_seconds)
     ahead = data.add()
@@ -38,7 +38,7 @@ def test_each_kind_of_daemon_is_outvoted(clusters: Clusters) -> None:
 
 
 def test_datanodes_outvote_the_machine_of_the_only_om_and_scm(clusters: Clusters) -> None:
-    """Also after a reboot with the wrong clock, and while one of the three machines is off."""
+    """They also outvote it after a reboot with the wrong clock, and while one of the three machines is off."""
     cluster, data = clocked(clusters, {"a": ["om1", "scm1", "dn1", "s3g"], "b": ["dn2"], "c": ["dn3"]})
     endure(cluster, data, "a", -YEAR)
     cluster.restart("a", YEAR, reboots=True)
@@ -50,7 +50,7 @@ def test_datanodes_outvote_the_machine_of_the_only_om_and_scm(clusters: Clusters
 
 
 def test_the_first_write_after_a_pause_gets_its_whole_retention(clusters: Clusters) -> None:
-    """The uptime of a virtual machine lacks the pause, so it sees all clocks jump."""
+    """The uptime of a virtual machine does not count a pause, so afterwards all clocks seem to it to have jumped."""
     layout = {"a": ["om1", "scm1", "dn1", "s3g"], "b": ["dn2"], "c": ["dn3"]}
     cluster, data = clocked(clusters, layout)
     for years in (1, 2):
@@ -63,7 +63,7 @@ def test_the_first_write_after_a_pause_gets_its_whole_retention(clusters: Cluste
 
 
 def test_of_two_machines_the_one_that_was_paused_does_not_backdate(clusters: Clusters) -> None:
-    """Its clock and its uptime have both stood still, so it sees those of the other leap."""
+    """The clock and the uptime of the paused machine have both stood still, so it sees those of the other machine leap ahead."""
     cluster, data = clocked(clusters, {"a": ["om1", "scm1", "s3g"], "b": ["dn1", "dn2", "dn3"]})
     cluster.restart("b", YEAR, reboots=False, extra_uptime=YEAR)
     cluster.await_registration(*cluster.datanodes)

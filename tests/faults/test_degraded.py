@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
 # The datanode is stale after five minutes, and dead after ten.
 OUTAGE_SECONDS = 15 * 60
-# So often during the outage, the open containers are closed, and the writers need new ones.
+# The open containers are closed this many times during the outage, so that the writers need new ones.
 CLOSINGS = 3
 WARNING = "two replicas"
 

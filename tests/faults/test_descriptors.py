@@ -13,7 +13,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET, machines
 
 OPEN_FILES_MAX = 256
-# A Raft log opens a file for each segment, so small ones make that frequent.
+# A Raft log opens a file for each segment, so small segments make it need new descriptors often.
 SMALL_SEGMENTS = {f"{log}.ratis.segment{size}": "64KB" for log in ("ozone.om", "hdds.container") for size in (".size", ".preallocated.size")}
 
 

@@ -1,4 +1,4 @@
-"""An S3 gateway inside a datanode never takes that down with it (docs/s3/gateway.md). Needs root."""
+"""An S3 gateway inside a datanode never takes the datanode down with it (docs/s3/gateway.md). Needs root."""
 
 import http.client
 import time
@@ -14,7 +14,7 @@ from tests.harness.s3_user import MB, S3User
 pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
 EMBEDDED: dict[str, object] = {"ozonide.s3.embedded": "true"}
-# For which a gateway waits for the Ozone Managers.
+# A gateway waits this long for the Ozone Managers.
 START_SECONDS_MAX = 300
 
 

@@ -18,7 +18,7 @@ from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.operated import SECURE
 from tests.harness.settings import SHORT_CONVERSION_GRACE, SHORT_LIFECYCLE_DAY, WITH_JAVA_DAEMONS
 
-# Around the borders of cells and stripes, and beyond the first PutBlock.
+# The sizes lie around the boundaries of cells and stripes, and beyond the first PutBlock.
 SIZES = [5, 100_000, CELL, CELL + 1, 3 * CELL - 1, 3 * CELL, 4_294_304, 19 * CELL + 1]
 DATANODES = 7
 # The default of ozone.scm.dead.node.interval.
@@ -49,7 +49,7 @@ def begin(cluster: Machines) -> Objects:
 
 
 def reconstruct_and_depend_on_it(cluster: Machines, objects: Objects, lost: list[str]) -> str:
-    """Two datanodes are lost for good. After the reconstruction, two more are. Replicated objects need not survive that."""
+    """Loses two datanodes for good, and two more after the reconstruction. Replicated objects need not survive that."""
     await_complete(cluster)
     cluster.crash(*lost)
     objects.verify()
@@ -216,7 +216,7 @@ def test_converted_keys_survive_without_chunk_sync(clusters, note):
 
 @pytest.mark.virtual
 def test_a_partial_container_is_critical_only_while_a_key_has_blocks_in_it(clusters):
-    """A first write that fails leaves the same: a block of no key, on too few datanodes."""
+    """A first write that fails leaves the same state as this test does: a block that belongs to no key, on too few datanodes."""
     cluster = machines(clusters, SETTINGS, 5, on_images=False)
     cluster.begin(5)
     objects = Objects(cluster)

@@ -47,7 +47,7 @@ def flip_bit(cluster: Machines, name: str, directory: pathlib.Path, key: int) ->
 
 
 def await_blocks(cluster: Machines, container: int, state: str, indexes: int, blocks: int) -> None:
-    """So many replica indexes on running datanodes are in this state with so many blocks."""
+    """Waits until `indexes` replica indexes on running datanodes are in `state`, each with `blocks` blocks."""
 
     def look() -> dict[str, tuple[int, str, int]]:
         replicas = cluster.admin.replicas(container).items()
@@ -61,7 +61,7 @@ def await_blocks(cluster: Machines, container: int, state: str, indexes: int, bl
 
 
 def replace(cluster: Machines, *names: str) -> None:
-    """By empty datanodes at the same addresses."""
+    """Replaces these datanodes by empty ones at the same addresses."""
     cluster.crash(*names)
     for name in names:
         shutil.rmtree(cluster.root / "data" / name)
@@ -74,7 +74,7 @@ def test_datanodes_replaced_at_their_addresses_get_the_replicas(clusters, note):
     before = directories(cluster, container)
     replace(cluster, before[1][0], before[2][0])
     cluster.until("the new datanodes register", lambda: len(cluster.admin.query("datanode", "list", "--json")) == 7)
-    # It may fail until the old ids are stale.
+    # The write may fail until the old ids are stale.
     with contextlib.suppress(RuntimeError):
         objects.put([3 * CELL])
     cluster.until("SCM finds the old ids dead", lambda: str(cluster.admin.query("datanode", "list", "--json")).count("DEAD") == 2)
@@ -177,9 +177,9 @@ def test_an_undecodable_block_holds_back_no_other(clusters, note):
 
 @pytest.mark.parametrize("is_deletion_late", [False, True], ids=["deleted", "repaired"])
 def test_a_crashed_datanode_lacks_only_the_blocks_of_failed_writes(clusters, is_deletion_late, note):
-    """It has no cell of a short stripe, so the write fails only at its commit, which the other datanodes execute.
+    """The crashed datanode has no cell of a short stripe, so the write fails only at its commit, which the other datanodes execute.
 
-    By default, the others delete those blocks before a repair can add them.
+    By default, the other datanodes delete those blocks before a repair can add them.
     """
     cluster, objects, container = one_container(clusters, 5, {"hdds.scm.block.deleting.service.interval": "1h"} if is_deletion_late else {})
     before = {index: name for index, (name, _) in directories(cluster, container).items()}

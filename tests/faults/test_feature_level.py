@@ -13,7 +13,7 @@ from tests.harness.operated import seconds_of
 
 pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
-# Several reviews of the level.
+# The OM reviews the feature level several times in this period.
 REVIEW_SECONDS = 3
 
 

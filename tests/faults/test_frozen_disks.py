@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")
 
 WRITE_SECONDS_MAX = 2
 SLOW_SYNC_SECONDS = 0.3
-# A first write to a container takes about 12, and a handover 10 more.
+# A first write to a container takes about 12 syncs, and a leadership transfer 10 more.
 SYNCS_PER_WRITE_MAX = 25
 HTTPFS = "127.0.0.1:14000"
 
@@ -88,7 +88,7 @@ def test_a_replaced_leader_rejects_nothing_by_its_stale_namespace(clusters):
     ],
 )
 def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, fault, errors, note):
-    """Its disk freezes, with or without its Raft log, or the directory of its containers disappears. No write takes over 2 s."""
+    """The leader's disk freezes, with or without its Raft log, or the directory of its containers disappears. No write takes over 2 s."""
     cluster = small_disks(clusters, of_datanodes(directory), 4096 * MB)
     cluster.serve()
     cluster.slowest_write(MIXED, 2)
@@ -138,7 +138,7 @@ def test_slow_disks_do_not_count_as_stalled(clusters, note):
 
 
 def test_new_containers_on_slow_disks_cost_no_long_election(clusters, note):
-    """Each takes six syncs, for which all writers of its pipeline wait. If that looks like a stall, the handover must be quick."""
+    """A new container takes six syncs, for which all writers of its pipeline wait. If that looks like a stall, the handover must be quick."""
     cluster = small_disks(clusters, of_datanodes(""), 200_000 * MB)
     cluster.serve()
     cluster.admin.close_containers()
@@ -151,7 +151,7 @@ def test_new_containers_on_slow_disks_cost_no_long_election(clusters, note):
 
 
 def test_status_names_a_slow_disk_while_it_is_slow(clusters):
-    """It never stalls, and so stays in use and delays every write. A short slowdown is no problem."""
+    """The slow disk never stalls, so it stays in use and delays every write. A short slowdown must not be reported."""
     cluster = deployed(clusters)
     cluster.mount_disks(clusters, 20 << 30)
     cluster.start_with_objects(secure=False)
@@ -209,7 +209,7 @@ def test_writes_resume_soon_after_the_only_disk_was_frozen(clusters, note):
     cluster.start_new(1)
     cluster.objects.start_gateway()
     assert cluster.put(1000, seconds=30)
-    # That quick write leaves the average that the datanode reports.
+    # The wait lets that quick write drop out of the average that the datanode reports.
     time.sleep(70)
     cluster.expect_errors(*(f"^dn1: .*{error}" for error in logs.VOLUME_FAILED))
     with frozen(cluster, "dn1"):

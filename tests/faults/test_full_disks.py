@@ -13,7 +13,7 @@ CYCLES = 5
 DISK_BYTES = 96 * MB
 SMALL = [60_000, 60_000, 45_000, 700]
 LARGE = [300_000, 1_000_000, 2_500_000]
-# The archive and the block metadata grow, and packs keep some deleted blocks.
+# A refill stores less than the first fill, because the archive and the block metadata grow, and packs keep some deleted blocks.
 REFILLED_SHARE_MIN = 0.85
 NO_SPACE = "No space left on device"
 
@@ -76,7 +76,7 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
     wanted = cluster.stored() + 30 * MB
 
     def writes_resume() -> bool:
-        # Unless an earlier deletion has freed space, the archive has none for these.
+        # Unless an earlier deletion has freed space, the archive has no room to record these deletions.
         if "archive suspend" in cluster.admin.attempt("admin", "status").stdout:
             cluster.admin.run("admin", "archive", "suspend")
         return all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted
@@ -94,7 +94,7 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
 
 
 def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
-    """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
+    """With the archive, deletions free a full cluster even without pipelines, and after other software has taken the last byte."""
     disks = of_datanodes("/hdds")
     cluster = small_disks(clusters, disks, DISK_BYTES)
     cluster.serve()
@@ -141,9 +141,11 @@ def test_status_reports_a_failing_deletion(clusters, note):
     ],
 )
 def test_writes_resume_once_a_full_metadata_disk_has_room(clusters, disks, settings, restarts, note):
-    """Writes until the full disks stop that, and again once they have room. Reads go on. With `restarts`, they are full at a start."""
+    """Writes fail while the metadata disks are full, and resume once they have room. Reads go on.
+
+    With `restarts`, the daemons start on the full disks."""
     settings = {key: value.format(root=clusters.root) for key, value in settings.items()}
-    # Another OM or SCM would take over.
+    # A full OM or SCM is tested without HA, because otherwise another member would take over.
     cluster = small_disks(clusters, disks, 256 * MB, settings=settings, ha=clusters.options.ha and disks[0].startswith("dn"))
     cluster.serve()
     cluster.slowest_write(MIXED, 1)

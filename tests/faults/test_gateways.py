@@ -52,7 +52,7 @@ def stall_and_resume(cluster: Served, write_path: str, read_path: str, port: int
 
 
 def test_slow_s3_clients_lock_out_no_others(clusters, note):
-    """With replicated and erasure-coded objects."""
+    """This covers both replicated and erasure-coded objects."""
     cluster = served(clusters, SMALL_BUDGETS)
     times = [stall_and_resume(cluster, path, path, PORTS["s3g"], S3_PAGES) for path in ("/flat/{}", "/coded/{}")]
     copies = [cluster.send("PUT", f"/coded/copy{number}", headers={"x-amz-copy-source": "/flat/300001"}) for number in range(10)]
@@ -61,7 +61,7 @@ def test_slow_s3_clients_lock_out_no_others(clusters, note):
 
 
 def test_slow_webhdfs_clients_lock_out_no_others(clusters, note):
-    """The same through HttpFS."""
+    """Uploads and downloads through HttpFS stall, and other clients are served meanwhile."""
     cluster = served(clusters, SMALL_BUDGETS)
     cluster.admin.run("sh", "bucket", "create", "/s3v/files")
     cluster.serve("httpfs")
@@ -70,7 +70,7 @@ def test_slow_webhdfs_clients_lock_out_no_others(clusters, note):
 
 
 def test_webhooks_hide_their_secrets_and_count_lost_events(clusters):
-    """Webhooks get their secrets, nothing shows those, and lost events are counted."""
+    """Webhooks receive their secrets, no output shows these secrets, and lost events are counted."""
     received: queue.Queue[tuple[str, str]] = queue.Queue()
 
     class Hook(http.server.BaseHTTPRequestHandler):

@@ -12,7 +12,7 @@ from tests.lockstep import control
 
 pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")]
 
-# A third of those of data format 5.
+# This is a third of the thread switches of the release with data format 5.
 SWITCHES_PER_SECOND_MAX = 232
 FAILOVER_SECONDS_MAX = {signal.SIGKILL: 0.3, signal.SIGSTOP: 2}
 IDLE_SECONDS = 60

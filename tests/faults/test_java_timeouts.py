@@ -15,7 +15,7 @@ from tests.harness.settings import DEFAULT_NODE_TIMEOUTS
 
 pytestmark = pytest.mark.hosts
 
-# The client may try the OMs in any order.
+# Several commands are needed, because the client may try the OMs in any order.
 COMMANDS_MAX = 20
 
 
@@ -70,7 +70,7 @@ def test_java_readers_need_the_manuals_setting_to_leave_a_hung_datanode(clusters
         cluster.processes[name].child.send_signal(signal.SIGCONT)
         if seconds >= 1:
             break
-        # Until the OM finds it responsive again.
+        # The pause lasts until the OM finds the datanode responsive again.
         time.sleep(2)
     else:
         pytest.fail("no read has called the hung datanode")

@@ -19,12 +19,12 @@ from tests.harness.machines import Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile
 from tests.harness.operated import seconds_of
 
-# A write that is not retried.
+# A write that is not retried takes at most this long.
 WRITE_SECONDS_MAX = 5
 
 
 class ShadedHsyncedFile(HsyncedFile):
-    """Written with Hadoop's client and ozone-filesystem-hadoop3."""
+    """An hsynced file that is written with Hadoop's client and the shaded jar ozone-filesystem-hadoop3."""
 
     def __init__(self, cluster: Machines) -> None:
         self.machines, self.synced_bytes = cluster, 0

@@ -51,7 +51,9 @@ def test_users_of_a_trusted_realm_are_served(clusters, note):
 
 
 def test_acls_apply_to_kerberos_users(clusters, note):
-    """ACLs hold with the manual's settings, and the OM warns of the default authorizer. Logins by keytab and from a keyring."""
+    """ACLs are enforced with the manual's settings, and the OM warns of the default authorizer.
+
+    The test also tries a login with a keytab, and one from a keyring."""
     cluster, realms = kerberized(clusters)
     alice, key = realms.login("alice"), f"{BUCKET}/{next(iter(cluster.objects.files))}"
     for command in (f"sh key cat {key}", f"sh key delete {key}", "sh volume create /alice"):

@@ -1,4 +1,4 @@
-"""Kills the Ozone Manager (kill -9) under many clients that share a few names, and asks a checker whether all answers have an order."""
+"""Kills the Ozone Manager (kill -9) under many clients that share a few names, and checks that all responses are linearizable."""
 
 import json
 import random
@@ -15,7 +15,7 @@ from tests.harness.ports import listens
 
 # Seconds between two kills.
 CALM = (0.3, 3)
-# Small, so that the log is cut, flushed and replayed often.
+# The segments and thresholds are small, so that the log is cut, flushed and replayed often.
 SETTINGS = {
     "ozone.om.ratis.segment.size": "1MB",
     "ozone.om.ratis.segment.preallocated.size": "64KB",
@@ -27,7 +27,7 @@ JUDGE_SECONDS_MAX = 600
 
 
 class WithoutDatanodes(Separate):
-    """Keys without blocks need none. SCM then stays in safe mode."""
+    """A cluster without datanodes, which keys without blocks do not need. SCM then stays in safe mode."""
 
     def supports_complete_fsck(self) -> bool:
         return False
@@ -39,7 +39,7 @@ def reply(load: subprocess.Popen[str]) -> Any:
 
 
 def kill_oms(cluster: Separate, load: subprocess.Popen[str], seconds: float, dice: random.Random) -> int:
-    """Kills and starts one at a time until the time is up. Returns how often."""
+    """Kills and restarts one OM at a time until the time is up. Returns the number of kills."""
     end, kills = time.monotonic() + seconds, 0
     while time.monotonic() < end:
         time.sleep(dice.uniform(*CALM))

@@ -24,7 +24,7 @@ RAFT_PORT = 9856
 GRPC_PORTS = range(RAFT_PORT, 9860)
 # The preface of HTTP/2, and an empty SETTINGS frame.
 HTTP2_GREETING = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
-# Two heartbeats and a margin.
+# This allows for two heartbeats and a margin.
 SECONDS_MAX = 90
 
 
@@ -123,7 +123,7 @@ def test_a_java_datanode_keeps_its_id_and_is_followed_to_another_address(cluster
 @pytest.mark.parametrize("binds_names", [False, True], ids=["defaults", "secure-and-bound-to-names"])
 @pytest.mark.virtual
 def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callable[[str], None], binds_names: bool) -> None:
-    """It is the machine of the SCM leader, so the datanode moves during a failover."""
+    """The machine is that of the SCM leader, so its datanode moves during a failover."""
     cluster = deployed(clusters)
     bind_keys = ["ozonide.datanode.bind.host", "ozone.scm.http-bind-host", *(f"ozone.scm.{port}.bind.host" for port in ("client", "datanode"))]
     for name in cluster.scms + cluster.datanodes if binds_names else []:

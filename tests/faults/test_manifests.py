@@ -23,7 +23,7 @@ def manifest_of(cluster: Deployed, name: str) -> pathlib.Path:
 def tear(manifest: pathlib.Path, last_sectors: bytes) -> None:
     """Appends a record whose second sector is lost, and whose later ones are filled with `last_sectors`."""
     with manifest.open("ab") as file:
-        # A checksum, a length of 2,048, and the type of an unfragmented record.
+        # The record begins with a checksum, a length of 2,048, and the type of an unfragmented record.
         file.write(bytes([9, 9, 9, 9, 0, 8, 1]))
         file.write((b"\x09" * (-file.tell() % SECTOR_BYTES) + bytes(SECTOR_BYTES)).ljust(2048, last_sectors))
 
@@ -39,7 +39,7 @@ def test_daemons_start_after_a_torn_append(clusters: Clusters, last_sectors: byt
 
 
 def test_a_restore_takes_a_survivor_with_a_torn_manifest(clusters: Clusters) -> None:
-    """It has the last writes, which the archive lacks. Commands that only read leave its files as they are."""
+    """The survivor has the last writes, which the archive lacks. Commands that only read must leave its files as they are."""
     cluster = deployed(clusters).start_with_objects(secure=False)
     cluster.crash("om1", "scm1")
     cluster.wipe("om2", "om3", "scm2", "scm3")

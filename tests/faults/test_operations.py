@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 HEARTBEAT_SECONDS = 30
 STATUS_SECONDS_MAX = 3
 ROLES_SECONDS_MAX = 20
-# Several rounds of the Ozone Managers' comparison of digests.
+# The Ozone Managers compare their digests several times in this period.
 COMPARISON_SECONDS = 10
 FULL_SECONDS = 80
 LOG_LINES_PER_SECOND_MAX = 2

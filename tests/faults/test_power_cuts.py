@@ -21,7 +21,7 @@ from tests.harness.objects import HSYNC, HsyncedFile, Objects
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import run
 
-# Between the starts of datanodes that return in turn, the replication manager runs so often.
+# When the datanodes return one after another, the replication manager runs this many times between two of their starts.
 PASSES_BETWEEN_RETURNS = 3
 # Files that a later start of a daemon depends on.
 MILESTONES = ("VERSION", "CURRENT", "raft-meta", "private.pem", "certificate.crt", "ports", "datanode.id")
@@ -74,7 +74,7 @@ def test_acknowledged_objects_survive_an_outage(clusters, under_load, come_back,
     writers.objects.start_gateway()
     cluster.until("SCM leaves safe mode", cluster.is_out_of_safe_mode)
     writers.verify()
-    # Again after SCM has chosen which replicas stay, and with a new object to show that the cluster works.
+    # The objects are verified again after SCM has chosen which replicas stay, with a new one to show that the cluster works.
     cluster.until("an object can be written", lambda: writers.objects.put([102_400]) or True)
     cluster.close_containers()
     cluster.await_replication_passes(2)
@@ -113,7 +113,7 @@ def test_a_snapshot_during_the_replay_has_every_hsynced_byte(clusters, note):
     cluster = machines(clusters, HSYNC | {"hdds.ratis.leader.election.minimum.timeout.duration": "5s"})
     cluster.begin()
     clusters.callback((file := HsyncedFile(cluster)).kill)
-    # The block gets a file, whose row is on disk.
+    # This append is so large that the block gets a file, whose row the sync then puts on disk.
     file.append(1_000_000)
     for name in cluster.datanodes:
         run("sync", "-f", cluster.disks.points[name])
@@ -170,7 +170,7 @@ def test_a_deleted_replica_is_not_missing_after_a_power_cut(clusters):
     cluster.admin.run("fs", "-rm", "-skipTrash", *(f"{BUCKET}/{name}" for name in objects.files))
     cluster.POLL_SECONDS_MAX = cluster.POLL_SECONDS
     cluster.until("its replicas are deleted", lambda: all("to=DELETED" in cluster.log(name) for name in cluster.datanodes))
-    # Longer than a deletion takes, and much shorter than the kernel's write-back.
+    # This is longer than a deletion takes, and much shorter than the delay of the kernel's write-back.
     time.sleep(1)
     cluster.cut_power(*cluster.datanodes)
     cluster.up(*cluster.datanodes)
@@ -194,7 +194,7 @@ def test_a_first_start_survives_power_cuts(clusters, note):
         local.wait_for("ozone local run", lambda: milestones(local.data) - seen or listens(f"{HOST}:{port + 1}"), process, interval=0.001)
         if not (new := milestones(local.data) - seen):
             break
-        # Right after each new file, whether or not it is durable yet.
+        # The power is cut right after each new file appears, whether or not it is durable yet.
         disks.cut_power(["local"], [process.child])
         seen.update(new)
         cuts += 1

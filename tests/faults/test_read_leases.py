@@ -1,4 +1,4 @@
-"""The machine of the OM leader is paused with its clocks, and gets a read as soon as it goes on. Needs root."""
+"""The machine of the OM leader is paused with its clocks, and gets a read as soon as it resumes. Needs root."""
 
 import json
 import random

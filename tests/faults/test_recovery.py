@@ -40,12 +40,12 @@ def cluster(unstarted: Operated) -> Operated:
 
 
 def allow_default_timer(cluster: Operated, seconds: int) -> None:
-    """A step of the test waits this long for a timer."""
+    """Extends the test's time limits by `seconds`, because one of its steps waits that long for a default timer."""
     cluster.options = dataclasses.replace(cluster.options, patience=cluster.options.patience + seconds)
 
 
 def start_as_new(cluster: Operated, *names: str) -> None:
-    """What an entry script does with an empty directory."""
+    """Initializes and starts these daemons, as a container's entry script does with an empty directory."""
     for name in names:
         cluster.on(name, name[:-1], "--init")
         cluster.up(name)
@@ -65,7 +65,7 @@ def reset_after_corruption(cluster: Operated, name: str, pattern: str) -> None:
 
 
 def tear(segment: pathlib.Path) -> None:
-    """Appends the first 20 bytes of an entry of 100."""
+    """Appends the first 20 bytes of a 100-byte entry."""
     data, end = segment.read_bytes(), len(b"RaftLog1")
     while end < len(data) and data[end]:
         length = 0
@@ -202,7 +202,7 @@ def test_an_scm_that_lost_its_disk_rejoins(cluster, note):
 
 
 def test_two_lost_scms_are_recovered_from_the_survivor(cluster, note):
-    """The survivor was down while containers were created: it adopts them."""
+    """The survivor was down while containers were created, so it has to adopt them."""
     cluster.await_ready("scm3")
     cluster.down("scm3")
     cluster.write_to_new_containers()

@@ -20,9 +20,9 @@ from tests.harness.prerequisites import Unavailable, require_programs
 PACKED = "ozonide.datanode.small.blocks.packed"
 # A closed container with fewer small blocks keeps their files.
 PACKED_FILES_MIN = 100
-# A lost disk may add so much to twice the slowest read before it, in seconds.
+# With a lost disk, a read may take twice as long as the slowest one before, plus this many seconds.
 READ_DELAY_MAX = 1
-# Longer than a datanode waits for a failing disk.
+# The reads go on for longer than a datanode waits for a failing disk.
 READ_SECONDS = 30
 
 
@@ -79,7 +79,7 @@ def test_imported_replicas_are_packed_once_packing_is_enabled(clusters, note):
     worth_packing = [row["containerID"] for row in cluster.admin.container_rows() if row["numberOfKeys"] >= PACKED_FILES_MIN]
 
     def block_files() -> list[pathlib.Path]:
-        """The archive's blocks grow, and keep their files."""
+        """The block files of the containers that are worth packing. The archive's blocks are left out, because they grow and keep their files."""
         replicas = ([*(cluster.root / "data" / name).glob(f"hdds/hdds/*/current/*/{id}/chunks/*.block")] for name in new for id in worth_packing)
         return [file for files in replicas for file in files]
 
@@ -94,7 +94,7 @@ def test_imported_replicas_are_packed_once_packing_is_enabled(clusters, note):
 
 @contextlib.contextmanager
 def first_sync_fails(pid: int, file: pathlib.Path, trace: pathlib.Path) -> Iterator[None]:
-    """In each thread of a process. Syncs and writes of the file are recorded in `trace`."""
+    """Makes the first sync of `file` fail in each thread of a process. Syncs and writes of the file are recorded in `trace`."""
     require_programs("strace")
     calls = ["-e", "trace=fdatasync,fsync,pwrite64,pwritev,write", "-e", "inject=fdatasync,fsync:error=EIO:when=1"]
     with subprocess.Popen(["strace", "-f", "-o", trace, "-P", file, *calls, "-p", str(pid)], stderr=subprocess.PIPE, text=True) as strace:
@@ -120,7 +120,7 @@ def test_a_failed_sync_never_closes_a_replica(clusters, note):
         state = cluster.admin.replicas(container).get("dn1", {"state": "deleted"})["state"]
         return None if state in ("OPEN", "CLOSING") else state
 
-    # Held open, to see whether the pack is replaced by another file.
+    # The pack is held open, to see whether it is replaced by another file.
     with pack.open("rb") as original, first_sync_fails(cluster.processes["dn1"].child.pid, pack, trace):
         cluster.admin.run("admin", "container", "close", container)
         cluster.until("a sync of the pack fails", lambda: "INJECTED" in trace.read_text())
@@ -193,7 +193,7 @@ def test_decommissioning_ends_though_a_writer_never_returns(clusters, note):
     cluster.up("dn2", "dn4", "dn5")
     cluster.await_registration("dn2", "dn4", "dn5")
     cluster.await_replication_passes(3)
-    # One that holds a replica, if either does.
+    # The decommissioned datanode is one that holds a replica, if either does.
     holders = {name for id in cluster.admin.containers() for name in cluster.admin.replicas(id)}
     decommission(cluster, "dn4" if "dn5" not in holders else "dn5")
     cluster.await_replication_passes(1)

@@ -19,7 +19,7 @@ from tests.lockstep import control
 pytestmark = pytest.mark.virtual
 
 RETENTION = {"ozonide.om.archive.window": "1d"}
-# A restore has up to 100 syncs; the seed decides at which of them it is killed.
+# A restore has up to 100 syncs. Each attempt is killed this many syncs later than the last, and the seed decides where the first is.
 SYNCS_APART = 5
 
 
@@ -29,7 +29,7 @@ def moment() -> str:
 
 
 def test_a_backup_does_not_replace_a_newer_archive_unasked(clusters):
-    """The restore of a backup names the archive and needs --force. Second thoughts bring the newer keys back."""
+    """The restore of a backup names the newer archive and needs --force. A second restore can bring the newer keys back."""
     cluster = restorable(clusters)
     backup = cluster.back_up("backup", "--protect", "7d")
     keys = {"newer": cluster.put("newer", 1_000)}
@@ -53,7 +53,7 @@ def test_a_backup_does_not_replace_a_newer_archive_unasked(clusters):
 
 
 def test_a_restored_backup_does_not_expire_before_the_om_starts(clusters):
-    """It is within the retention time at the restore, and outside at the start."""
+    """The backup is within the retention time at the restore, but outside it when the OM starts."""
     cluster = restorable(clusters, settings={"ozonide.recovery.retention": "10m"})
     await_complete(cluster)
     keys = {"key": cluster.put("key", 300_000)}
@@ -75,7 +75,7 @@ def test_decommissioned_datanodes_do_not_vouch_for_the_end_of_the_archive(cluste
     cluster = restorable(clusters, datanodes=6, started=3)
     old, new = cluster.datanodes[:3], cluster.datanodes[3:]
     await_complete(cluster)
-    # A running OM names the new datanodes in the old container, unless that closes first.
+    # The OM is stopped, because a running one would name the new datanodes in the old container unless that closes first.
     cluster.down("om1")
     cluster.up(*new)
     cluster.await_registration(*new)
@@ -137,7 +137,7 @@ def test_the_printed_steps_wait_long_enough_and_name_the_repair_of_disks(cluster
 
 
 def test_a_survivor_that_was_behind_gets_the_archive(clusters):
-    """Its own state needs --force, and a corrupt database is no obstacle."""
+    """Restoring the survivor's own state needs --force, and its corrupt database does not prevent a restore from the archive."""
     cluster = clusters.add(Operated(clusters.options)).start_with_objects(secure=False)
     await_complete(cluster)
     cluster.down("om1")
@@ -156,7 +156,7 @@ def test_a_survivor_that_was_behind_gets_the_archive(clusters):
 
 
 def take_newest(cluster: Operated, om: str) -> None:
-    """The archive has writes that this OM lacks."""
+    """Restores this OM, and checks that the restore chooses the archive, which has writes that the OM lacks."""
     printed = cluster.on(om, "repair", "restore", "--om")
     assert re.search(r"Taking state \d, archive", printed), printed
     cluster.up(om)
@@ -165,7 +165,9 @@ def take_newest(cluster: Operated, om: str) -> None:
 
 
 def leave_former_leader(cluster: Operated, uncommitted: int) -> str:
-    """The others go on without it, and are lost. With enough uncommitted entries, its log is longer than theirs."""
+    """Crashes the OM leader, lets the other OMs go on without it, and then wipes them. Returns the former leader.
+
+    With enough uncommitted entries, its log is longer than theirs was."""
     former = cluster.leader("ozoneManagers")
     cluster.crash(*(others := [name for name in cluster.oms if name != former]))
     create = [cluster.binary, "--config", cluster.conf, "sh", "volume", "create"]
@@ -254,7 +256,7 @@ def test_a_survivor_waits_for_the_datanodes_of_an_scm_that_has_just_started(clus
 
 
 def test_a_former_history_whose_data_may_be_freed_needs_force(clusters):
-    """It stays in the list for a week, but a recovery that has abandoned nothing keeps no data for it."""
+    """The former history stays in the list for a week, but a recovery that has abandoned nothing keeps no data for it."""
     cluster = restorable(clusters)
     await_complete(cluster)
     cluster.put("key", 1_000)
@@ -282,7 +284,7 @@ def test_an_inspection_does_not_replace_the_keys_of_a_member(clusters):
 
 @pytest.mark.parametrize("form", ["recover --om", "recover --scm", "restore --from-datanodes --om"])
 def test_a_restore_can_be_repeated_after_a_kill_at_any_sync(clusters, form, note):
-    """Each run is killed a few syncs later than the one before, also while it undoes that one."""
+    """Each run is killed a few syncs later than the one before, which includes kills while it undoes the previous run."""
     cluster, name = restorable(clusters), form.rpartition("--")[2] + "1"
     keys = {"key": cluster.put("key", 1_000)}
     cluster.await_archive()

@@ -49,7 +49,7 @@ def halted_midway(clusters: Clusters, cluster: Restorable, bucket: str, *words: 
 
 
 def test_commands_change_nothing_after_a_restore(clusters: Clusters) -> None:
-    """Otherwise a mass deletion goes on after it was undone, and a rename succeeds with half of a directory."""
+    """Otherwise a mass deletion would go on after it was undone, and a rename would succeed with half of a directory."""
     cluster = restorable(clusters)
     (tree := cluster.root / "tree").mkdir()
     for name in NAMES:
@@ -72,7 +72,7 @@ def test_commands_change_nothing_after_a_restore(clusters: Clusters) -> None:
 
 
 def test_the_import_of_a_diff_ends_at_a_restore(clusters: Clusters) -> None:
-    """It writes as a server does, which would go on or retry without end."""
+    """The import writes through the code of an NBD server, which would go on or retry without end."""
     cluster = restorable(clusters)
     process = started(clusters, cluster, "disk", "import-diff", "-", f"{BUCKET}/disk")
     assert process.stdin
@@ -91,9 +91,9 @@ def test_fsck_reclaims_nothing_that_a_later_restore_has_brought_back(clusters: C
     cluster.repair("om1", "restore", older)
     cluster.release()
     cluster.close_containers()
-    # The block is then old enough.
+    # After this wait, the key's block is old enough to be reclaimed.
     time.sleep(90)
-    # Only the deletion uses this port, and asks for the cluster id first.
+    # Only the deletion uses this port, and it asks for the cluster id first. Dropping that reply halts fsck just before it deletes.
     relay = clusters.enter_context(ReplyDropper(read_site(cluster.conf)[BLOCK_ADDRESS], b"hrpc"))
     process = started(clusters, cluster, f"-D{BLOCK_ADDRESS}={relay.address}", "-Dhdds.scmclient.rpc.timeout=20s", "admin", "fsck", "--reclaim")
     cluster.until("fsck is about to delete", lambda: relay.has_dropped)

@@ -22,7 +22,7 @@ CACHE_SECONDS = 11
 
 
 def test_revocations_outlast_a_restore_to_an_earlier_time(clusters):
-    """A removed user and removed ACLs stay so in an inspection and through several restores, until the operator asks for them."""
+    """A removed user and removed ACLs stay removed in an inspection and through several restores, until the operator asks for them."""
     cluster = restorable(clusters, settings=RETENTION | {"ozonide.s3.access.control": "true"})
     run, objects = cluster.admin.run, Objects(cluster)
     await_complete(cluster)
@@ -72,7 +72,7 @@ def test_revocations_outlast_a_restore_to_an_earlier_time(clusters):
     assert "alice" not in cluster.offline("om2", "admin", "user", "list")
     cluster.down("om2")
 
-    # This history has never had Carol, which is no revocation.
+    # The current history has never had Carol, so her absence does not count as a revocation.
     cluster.await_archive()
     run("admin", "user", "remove", "bob")
     restore("--at", second)
@@ -120,7 +120,7 @@ def test_a_restore_undoes_no_detachment_or_disabling(clusters):
 
 
 def test_an_acl_that_was_removed_after_an_overwrite_stays_removed(clusters):
-    """The overwrite has inherited it."""
+    """The overwritten key has inherited the ACL from the original."""
     cluster = restorable(clusters, settings=RETENTION)
     await_complete(cluster)
     keys, acl = {"key": cluster.put("key", 1_000)}, ("-a", "user:eve:r", f"{BUCKET}/key")
@@ -136,7 +136,7 @@ def test_an_acl_that_was_removed_after_an_overwrite_stays_removed(clusters):
 
 
 def test_a_mode_that_was_narrowed_after_an_overwrite_stays_so(clusters):
-    """The overwrite has inherited the mode and the ACL, but has another id. One with a mode of its own has revoked nothing."""
+    """The new key has inherited the mode and the ACL, but has another id. An overwrite with a mode of its own has revoked nothing."""
     cluster = restorable(clusters, settings=RETENTION)
     run = cluster.admin.run
     await_complete(cluster)
@@ -223,7 +223,7 @@ def test_an_acl_that_was_removed_just_before_the_deletion_stays_removed(clusters
 
 
 def test_an_overwrite_by_another_user_revokes_nothing_and_the_right_none_does(clusters):
-    """That overwrite gets an ACL of its own."""
+    """An overwrite by another user gets an ACL of its own, so the missing entries are no revocation."""
     cluster = restorable(clusters, settings=RETENTION)
     await_complete(cluster)
     run, keys = cluster.admin.run, {name: cluster.put(name, 1_000) for name in ("overwritten", "voided")}
@@ -242,7 +242,7 @@ def test_an_overwrite_by_another_user_revokes_nothing_and_the_right_none_does(cl
 
 
 def test_the_first_acl_of_a_prefix_stays(clusters):
-    """Without one, a prefix denies nobody."""
+    """Without an ACL, a prefix denies nobody, so its first ACL counts as a revocation."""
     cluster = restorable(clusters, settings=RETENTION)
     await_complete(cluster)
     earlier = moment()

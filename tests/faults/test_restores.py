@@ -99,7 +99,7 @@ def test_a_trial_restore_costs_the_running_service_no_block(clusters):
 
     cluster.down("om2")
     cluster.offline("om2", "repair", "restore", backup, "--om")
-    # The running service cannot announce itself between the start of the copy and the release.
+    # The running OM is paused, so that it cannot announce itself between the start of the restored OM and the release.
     running = cluster.processes["om1"].child
     running.send_signal(signal.SIGSTOP)
     try:

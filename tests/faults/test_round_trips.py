@@ -18,9 +18,9 @@ pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")
 ACCESS_CONTROL: dict[str, object] = {"ozonide.s3.access.control": "true"}
 ROUND_TRIP_SECONDS = 0.1
 SYNC_SECONDS = 0.02
-# Syncs vary by half, and a majority waits for the slower of two disks.
+# A sync takes this much longer than the mean, because syncs vary by half and a majority waits for the slower of two disks.
 SLOWER_OF_TWO = 7 / 6
-# Through a gateway beside an OM follower: the round trips, and the syncs in a row.
+# The round trips and the syncs in a row of each request, through a gateway beside an OM follower.
 # A write takes one round trip less if the gateway's machine leads its pipeline.
 COSTS = {
     "PUT of 4 KB": (4, 2),
@@ -70,7 +70,7 @@ def test_one_stream_fills_more_than_one_window(cluster: Deployed, seed: int, not
     cluster.begin()
     user = S3User(*cluster.serve_s3(GATEWAY_MACHINE))
     cluster.network.set_round_trip(ROUND_TRIP_SECONDS)
-    # The first transfer from each datanode opens its subflows.
+    # The best round counts, because the first transfer from each datanode has to open its subflows.
     rates = {name: max(found) for name, found in user.rates(random.Random(seed).randbytes(96 * MB), rounds=4).items()}
     note(json.dumps(rates))
     assert rates["PUT"] > 40 and rates["GET"] > 73

@@ -37,7 +37,7 @@ def test_restarted_scms_leave_safe_mode_at_once(clusters: Clusters) -> None:
 
 
 def test_an_scm_that_starts_long_before_its_peers_leaves_safe_mode_with_them(clusters: Clusters) -> None:
-    """Datanodes report pipelines that are only in its log, which it cannot apply without a leader."""
+    """Datanodes report pipelines that are only in the early SCM's log, which it cannot apply without a leader."""
     cluster = quiet_cluster(clusters)
     cluster.crash(*daemons_of(*MACHINES))
     cluster.up("scm3", *cluster.datanodes)

@@ -65,7 +65,7 @@ def test_a_returned_leader_stalls_no_write_on_an_idle_pipeline(clusters, note):
 
 
 def test_a_paused_leader_gets_its_replies_when_it_leads_again(clusters, note):
-    """Its clocks have stopped, so it keeps its connections, on which the followers retransmit their last replies."""
+    """The leader's clocks have stopped, so it keeps its connections, on which the followers retransmit their last replies."""
     five, client = started(clusters, {}), s3_client("paused")
 
     def put(number: int = 0) -> float:

@@ -10,7 +10,7 @@ from tests.harness.operated import SIZES, remove
 
 pytestmark = pytest.mark.virtual
 
-# The manual's time for open containers to close, and a round of re-replication.
+# This is the manual's time for open containers to close, plus a round of re-replication.
 REPAIR_SECONDS_MAX = 900
 
 

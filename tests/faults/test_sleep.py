@@ -16,7 +16,7 @@ from tests.harness.process import run
 
 pytestmark = pytest.mark.virtual
 
-# The daemons notice the new time, SCM generates a secret key, and the OM fetches it.
+# In this time the daemons notice the new time of day, SCM generates a secret key, and the OM fetches it.
 WAKING_SECONDS = 5
 
 

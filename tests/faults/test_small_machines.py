@@ -21,9 +21,9 @@ pytestmark = pytest.mark.virtual
 GB = 10**9
 # docs/operate/failures.md allows 3 s for a silent OM or SCM leader and 2 s for a silent datanode. One machine has all three.
 REQUEST_SECONDS_MAX = 5
-# docs/operate/disks.md: the time in which a quiet cluster frees deleted data.
+# By docs/operate/disks.md, a quiet cluster frees deleted data within this time.
 RECLAIM_SECONDS_MAX = 600
-# What that page lets stay: Raft logs, the archive, and less than a megabyte in each open container.
+# That page allows Raft logs, the archive, and less than a megabyte in each open container to stay.
 OVERHEAD_BYTES_MAX = 400 * MB
 BLOCK_BYTES_LEFT_MAX = 4 * MB
 # The first outage outlasts the stale interval. With the pauses, they take 15 minutes.
@@ -62,7 +62,7 @@ def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_up
     cluster.until(
         "the containers close", lambda: "OPEN" not in map(cluster.admin.containers().get, holders), cluster.admin.containers, RECLAIM_SECONDS_MAX
     )
-    # The OM's pool has blocks for five seconds.
+    # The OM's pool has blocks for five seconds, so the next write needs a new allocation.
     time.sleep(6)
     assert cluster.put(200_000, 5 * PUT_SECONDS), cluster.describe()
     assert "out of space" not in cluster.problems()
@@ -221,7 +221,7 @@ def test_scm_leaves_safe_mode_on_full_datanodes_without_a_pipeline(clusters):
     cluster = small_disks(clusters, of_datanodes(""), 10 * GB)
     cluster.serve()
     assert cluster.put(200_000, 30)
-    # Its archive would ask for another pipeline.
+    # The OM is stopped, because its archive would ask for another pipeline.
     cluster.down("om1")
     for disk in cluster.disks.points:
         cluster.disks.fill(disk, 100 * MB)

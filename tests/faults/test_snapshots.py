@@ -18,10 +18,10 @@ from tests.harness import clients, hadoop_jars
 from tests.harness.prerequisites import Unavailable
 
 CHANGES = 25
-# Several rounds of every deleting service.
+# Every deleting service runs several times in this period.
 SETTLE_SECONDS = 15
 DISTCP_ROUNDS = 10
-# What the client sleeps when a diff is not done at once.
+# The Java client sleeps this long if a diff is not done at once.
 JAVA_DIFF_WAIT_SECONDS = 60
 DETOUR = "./.snapshot-diff-"
 
@@ -33,7 +33,7 @@ def create_buckets(cluster: Swappable) -> list[Bucket]:
 
 
 def take(buckets: list[Bucket], *names: str) -> None:
-    """Snapshots with changes before, between and after them."""
+    """Takes snapshots, with changes before, between and after them."""
     for name, bucket in itertools.product(names, buckets):
         bucket.change(CHANGES)
         bucket.snapshot(name)
@@ -42,7 +42,7 @@ def take(buckets: list[Bucket], *names: str) -> None:
 
 
 def settle_and_verify(cluster: Swappable, buckets: list[Bucket]) -> int:
-    """Only closed containers delete blocks, so a block that is freed too early shows after they close."""
+    """Closes all containers before it verifies, because only closed ones delete blocks. A block that was freed too early shows only then."""
     cluster.admin.close_containers()
     time.sleep(SETTLE_SECONDS)
     return sum(bucket.verify() for bucket in buckets)
@@ -57,7 +57,9 @@ def delete_everything(cluster: Swappable, paths: list[str]) -> None:
 
 
 def comparable(report: list[str]) -> list[str]:
-    """Without what is below a deleted directory, which Java lists or not by timing, and without the detours that make renames replayable."""
+    """Normalizes a diff report so that Java's and Ozonide's can be compared.
+
+    It drops the entries below a deleted directory, which Java lists or not depending on timing, and the detours that make renames replayable."""
     detours = dict(line[2:].split(" -> ") for line in report if line.startswith(f"R {DETOUR}"))
     report = [re.sub(f"{re.escape(DETOUR)}[0-9]+$", lambda name: detours[name[0]], line) for line in report if not line.startswith(f"R {DETOUR}")]
     deleted = [line[2:] + "/" for line in report if line.startswith("- ")]
@@ -65,7 +67,9 @@ def comparable(report: list[str]) -> list[str]:
 
 
 def with_old_paths(report: list[str], first: Files) -> list[str]:
-    """Java gives a modified directory below a renamed one its new path. Keys have their path in the `first` snapshot there too."""
+    """Gives each modified directory below a renamed one its old path, where Java reports the new one.
+
+    Keys need no change, because Java too reports them by their path in the `first` snapshot."""
     renames = [line[2:].split(" -> ") for line in report if line.startswith("R ")]
     renames.sort(key=lambda rename: -len(rename[1]))
 
@@ -188,7 +192,7 @@ class Unpacked(Swappable):
 
     def write_configuration(self) -> None:
         for name in (*self.scms, *self.oms, *self.datanodes):
-            # It holds an incomplete upload, which would keep its bucket from being deleted.
+            # The recorded cluster has an incomplete upload, which must expire because it would keep its bucket from being deleted.
             self.configure(name, SETTINGS | {"ozone.om.open.mpu.expire.threshold": "1s", "ozone.om.open.mpu.cleanup.service.interval": "5s"})
 
 

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.virtual
 
 
 def rebuild_on_two_machines(cluster: Operated) -> None:
-    """The first gets the lower Raft term, and the datanodes have the certificates of the second."""
+    """Rebuilds the cluster on two machines. The first gets the lower Raft term, and the datanodes have the certificates of the second."""
     cluster.on("om1", "admin", "archive", "test")
     cluster.wipe(*cluster.oms, *cluster.scms)
     for number in (1, 2):
@@ -78,7 +78,7 @@ def test_former_leaders_stop_after_a_rebuild(clusters, note):
     cluster.objects.put([10_000])
     cluster.expect_errors("^scm[12]: .*this member is suspended: its state is from before a restore or rebuild")
     cluster.up("scm1", "scm2")
-    # One of them is expected to end.
+    # The two SCMs are taken out of the checked processes, because one of them is expected to exit.
     returned = {name: cluster.processes.pop(name) for name in ("scm1", "scm2")}
     try:
         (leader,) = cluster.until("their leader stops", lambda: [name for name, process in returned.items() if not process.alive()])

@@ -37,7 +37,7 @@ def reports(cluster: Served, *texts: str) -> str:
 
 
 def test_datanodes_that_are_down_are_critical(clusters, note):
-    """Datanodes that freeze, drop packets or are killed make the status CRITICAL; an operator who cannot reach them does not."""
+    """Datanodes that freeze, drop packets or are killed make the status CRITICAL. It stays OK if only the operator cannot reach them."""
     cluster = served(clusters, {})
     cluster.serve("recon")
     for bucket in ("coded", "flat"):
@@ -87,7 +87,7 @@ def test_containers_of_dead_datanodes_stay_critical(clusters):
 
 
 def test_the_last_gateway_of_a_kind_is_critical(clusters, note):
-    """The last gateway of a kind is CRITICAL when it is killed, frozen or stopped, and one of several a warning."""
+    """The last gateway of a kind is CRITICAL when it is killed, frozen or stopped. The loss of one of several is only a warning."""
     cluster = served(clusters, {})
     cluster.until("gateways that never ran are no problem", lambda: not problems(cluster), lambda: problems(cluster))
     for command in ("hdfs", "httpfs", "nbd"):

@@ -32,7 +32,7 @@ HDFS_ADDRESS = "127.0.0.1:8020"
 SETTINGS: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true", "hdds.scm.safemode.min.datanode": 5}
 # The phases of one fault, in seconds. The machine is silent in the second and third.
 PHASES = {"before": 20, "first 10 s": 10, "after": 20, "returned": 15}
-# A new process knows nothing, and may meet a silent OM and a silent datanode.
+# A new client process does not know which machine is silent, and may try both a silent OM and a silent datanode.
 NEW_PROCESS_SECONDS = 0.2 + latency.READ_SECONDS
 # A p99 of a few hundred requests varies by this much without any fault.
 P99_NOISE_SECONDS = 0.05
@@ -126,7 +126,7 @@ class TimedWorker(traffic.Worker):
 
 
 class Reader(TimedWorker):
-    """Writes only at its start: an erasure code that spans all machines cannot be written while one is silent."""
+    """A worker that writes only at its start, because an erasure code that spans all machines cannot be written while one is silent."""
 
     SIZES = (2_000_000, 3_500_000)
 
@@ -147,7 +147,7 @@ def s3_client(bucket: str) -> traffic.S3Client:
 
 
 def doubled_share(five: Five) -> float:
-    """Of the requests to datanodes, while 32 clients read as fast as they can."""
+    """The share of the reads that are sent to a second datanode, while 32 clients read as fast as they can."""
     client, names, rounds = s3_client("doubled"), [str(size) for size in {*TimedWorker.SIZES}], 30 if is_virtual() else 200
     for name in names:
         client.put(name, bytes(int(name)))
@@ -171,7 +171,7 @@ class Load:
     problems: list[str]
 
     def silence(self, choose: Callable[[dict[str, list[str]]], str]) -> None:
-        """`choose` picks the machine by what each leads."""
+        """Silences one machine and judges the latencies. `choose` picks the machine, given what each one leads."""
         spans, began = {}, time.monotonic()
         time.sleep(PHASES["before"])
         roles = self.five.roles()
@@ -204,7 +204,7 @@ class Load:
             if not (longest := max(sum(net.values(), []))) <= usual + max(delay, discovery):
                 self.problems.append(f"{machine}: a {operation} through {client} took {longest:.2f} s, and may wait {delay} s")
             limit, after = 2 * usual + P99_NOISE_SECONDS + discovery, sorted(net["after"])
-            # A client with few requests may first need the silent machine only now.
+            # A client with few requests may first need the silent machine only in this phase, so its slowest request is excused.
             if len(after) > 1 and max(net["first 10 s"], default=0) <= limit:
                 after.pop()
             if not p99(after) <= limit:
@@ -228,7 +228,7 @@ def started(clusters: Clusters, settings: dict[str, object]) -> Five:
 
 @contextlib.contextmanager
 def loaded(clusters: Clusters) -> Iterator[Load]:
-    """At its end it fails if a request has failed or was late."""
+    """Yields a cluster under load. At the end it fails if a request has failed or was late."""
     options, python = clusters.options, virtual_environment(REQUIREMENTS)
     five = started(clusters, {})
     with contextlib.ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""For machines in namespaces whose outage must not take the ten minutes of the default timings."""
+"""Short timeouts for machines in namespaces, whose outage must not take the ten minutes of the default timings."""
 
 from tests.harness.settings import FAST_FAILURE_DETECTION
 

@@ -11,12 +11,12 @@ from tests.harness.machines import Machines
 from tests.harness.objects import HsyncedFile, Objects
 from tests.lockstep.control import is_virtual
 
-# Around the limits of small blocks, chunks and flushes; the largest first, so that the last writes are fresh at the cut.
+# The sizes lie around the limits of small blocks, chunks and flushes. The largest come first, so that the last writes are fresh at the cut.
 SIZES = (100_000_000, 17 << 20, (4 << 20) + 1, 1 << 20, 102_400, 65_537, 65_536, 4096, 100, 1)
 LOAD_SIZES = SIZES[2:]
 # The cut comes within the time of several writes.
 CUT_SECONDS_MAX = 0.05 if is_virtual() else 3
-# Each step of a writer takes a size.
+# A step of a writer takes the size to write.
 Step = Callable[[int], None]
 
 
@@ -65,7 +65,7 @@ class Writers:
             stop.set()
 
     def kill_java(self) -> None:
-        """The clients' machine loses power, too."""
+        """Kills the Java clients, as if their machine had lost power too."""
         if self.java:
             self.java.process.kill()
             self.hsynced.kill()
