@@ -1,6 +1,6 @@
 """What it takes to heal an Ozone Manager that has missed more entries than the Raft log still has.
 
-    tests/bench/run heal [--keys 1000000]
+  tests/bench/run heal [--keys 1000000]
 
 One of three Ozone Managers is stopped, empty keys are created, the log is purged, and the stopped member starts again. Prints Markdown:
   - the seconds until that member follows again;

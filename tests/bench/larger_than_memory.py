@@ -1,6 +1,6 @@
 """Ozone Managers with more keys than they have memory for.
 
-    tests/bench/run larger-than-memory [--keys 1000000 100000000] [--memory 2]
+  tests/bench/run larger-than-memory [--keys 1000000 100000000] [--memory 2]
 
 For each number of keys it starts three Ozone Managers. A control group limits each to --memory GB, including the page cache; 0 sets no limit. The
 keys are rows that `cargo bench -p benches --bench fill_bucket` writes while the Ozone Managers are down.

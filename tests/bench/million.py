@@ -1,6 +1,6 @@
 """A bucket of one million keys: how long it takes to list it, to delete it in one call, and to restart the OM that has it.
 
-    tests/bench/run million [--keys 1000000] [LAYOUT ...]
+  tests/bench/run million [--keys 1000000] [LAYOUT ...]
 
 Starts an SCM, an OM and three datanodes as separate processes, with deleting services that run every 5 s instead of every minute. For each layout
 (`fso`, `obs`), `freon omkg` creates the empty keys in ten directories. Prints Markdown:

@@ -72,7 +72,7 @@ def test_commands_change_nothing_after_a_restore(clusters: Clusters) -> None:
 
 
 def test_the_import_of_a_diff_ends_at_a_restore(clusters: Clusters) -> None:
-    """The import writes through the code of an NBD server, which would go on or retry without end."""
+    """The import writes as an NBD server does, and a server would go on or retry without end."""
     cluster = restorable(clusters)
     process = started(clusters, cluster, "disk", "import-diff", "-", f"{BUCKET}/disk")
     assert process.stdin

@@ -62,7 +62,7 @@ def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_up
     cluster.until(
         "the containers close", lambda: "OPEN" not in map(cluster.admin.containers().get, holders), cluster.admin.containers, RECLAIM_SECONDS_MAX
     )
-    # The OM's pool has blocks for five seconds, so the next write needs a new allocation.
+    # The OM's pool keeps blocks for five seconds, so the write after this wait needs a new allocation.
     time.sleep(6)
     assert cluster.put(200_000, 5 * PUT_SECONDS), cluster.describe()
     assert "out of space" not in cluster.problems()

@@ -147,7 +147,7 @@ def s3_client(bucket: str) -> traffic.S3Client:
 
 
 def doubled_share(five: Five) -> float:
-    """The share of the reads that are sent to a second datanode, while 32 clients read as fast as they can."""
+    """The share of extra read requests that datanodes serve because reads are doubled, while 32 clients read as fast as they can."""
     client, names, rounds = s3_client("doubled"), [str(size) for size in {*TimedWorker.SIZES}], 30 if is_virtual() else 200
     for name in names:
         client.put(name, bytes(int(name)))

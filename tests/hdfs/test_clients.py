@@ -27,12 +27,12 @@ SETTINGS = {
     "ozone.acl.authorizer.class": "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer",
     "ozone.test.authorization.enabled": "true",
 }
-# Hadoop's WebHDFS client does not check a seek.
+# These contract tests may fail, because Hadoop's WebHDFS client does not check a seek.
 MAY_FAIL = {"hdfs": [], "webhdfs": ["Seek.testNegativeSeek", "Seek.testSeekReadClosedFile", "Seek.testSeekPastEndOfFileThenReseekAndRead"]}
 
 
 class Gateways(Local):
-    """It has enough datanodes for erasure coding. After `start`, `hdfs`, `webhdfs` and `s3` are the URIs of its gateways."""
+    """A local cluster with enough datanodes for erasure coding. After `start`, `hdfs`, `webhdfs` and `s3` are the URIs of its gateways."""
 
     def start(self) -> None:
         super().start()

@@ -12,13 +12,13 @@ from tests.harness.ports import HOST, free_ports
 SETTINGS = HSYNC | {
     "ozonide.hdfs.colocated": "true",
     "ozonide.hdfs.block-size": "1MB",
-    # SCM sees every datanode connect from 127.0.0.1.
+    # Datanodes are addressed by host name, because SCM sees all of them connect from 127.0.0.1.
     "hdds.datanode.use.datanode.hostname": "true",
 }
 
 
 class Hosts(Separate):
-    """Each datanode has a loopback address of its own. The last has the one that clients connect from."""
+    """Each datanode has a loopback address of its own. The last datanode has the address that clients connect from."""
 
     def host(self, name: str) -> str:
         return {"dn1": "127.0.0.2", "dn2": "127.0.0.3", "entry": "127.0.0.9"}.get(name.removeprefix("gateway-"), HOST)

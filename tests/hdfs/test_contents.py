@@ -22,7 +22,7 @@ CONVERTIBLE_BYTES = 100_000
 
 
 class Files(LocalWithGateways):
-    """Paths are within the bucket."""
+    """A local cluster with helpers for files. Their paths are relative to the bucket."""
 
     def web(self, method: str, path: str, operation: str, body: bytes = b"", bucket: str = BUCKET, **parameters: object) -> bytes:
         connection = http.client.HTTPConnection(re.findall(r"webhdfs://([\d.:]+)", self.log("local"))[-1])
@@ -130,7 +130,7 @@ def test_replaced_blocks_count_while_a_snapshot_keeps_them(files: Files) -> None
 
 
 def test_truncates_of_what_a_snapshot_keeps_stay_within_the_quota(files: Files) -> None:
-    """Six files take 72 MiB, and the copy of one more fits."""
+    """The six files take 72 MiB with their replicas. Each truncate copies a file, and only one such copy fits into the quota."""
     bucket, names, size = "/s3v/limited", "abcdef", 4 << 20
     files.admin.run("sh", "bucket", "create", bucket, "--layout", "FILE_SYSTEM_OPTIMIZED", "--space-quota", "85MB")
     for name in names:

@@ -45,7 +45,7 @@ def test_copies_keep_owners_modes_acls_and_extended_attributes(clusters: Cluster
     run("fs", "-put", "-p", local, BUCKET)
     assert shown(f"{BUCKET}/local") == ["drwxr-x---", local.owner(), local.group()]
 
-    # The owner of a new file cannot set its times here, so it keeps the mode with which it has appeared.
+    # The owner of a new file cannot set its times here, so the copy fails midway and keeps the mode with which it was created.
     run("fs", "-mkdir", frozen := f"{BUCKET}/frozen")
     hadoop("-setfacl", "-m", "other::rwx,default:user::r--,default:other::r--", frozen)
     (local / "file").write_text("private")
@@ -90,7 +90,7 @@ class TestNoCopyIsPublished:
         assert self.modes(cluster, "-d", f"{BUCKET}/times") == ["-rw-r--r--"]
 
     def test_while_it_is_made(self, cluster: Restorable) -> None:
-        """A pipe in a private directory halts the copy, which goes into an existing directory."""
+        """Checks a copy into an existing directory while it is in progress. A pipe in the private source directory halts it."""
         (source := cluster.root / "slow").mkdir(0o700)
         (source / "inner").mkdir()
         os.mkfifo(pipe := source / "inner/pipe")

@@ -61,7 +61,7 @@ class Site(Restorable):
         assert status < 300, text
 
     def team_file(self, path: str) -> None:
-        """Alice's, which Carol may write and Bob may not read."""
+        """Creates a file of Alice, which Carol may write and Bob may not read."""
         directory = path.rpartition("/")[0]
         self.change(directory, "MKDIRS&permission=775")
         self.change(directory, "SETOWNER&owner=alice&group=hr")

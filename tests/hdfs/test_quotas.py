@@ -1,4 +1,4 @@
-"""Quotas of directories, and the writes that no client sends."""
+"""Quotas of directories also limit the writes that no client sends, such as those of a conversion."""
 
 import json
 import pathlib

@@ -51,7 +51,7 @@ def test_hsync_of_our_client_fails_only_for_a_file_that_a_restore_has_lost(clust
     await_complete(cluster)
 
     def start_writer(name: str) -> subprocess.Popen[bytes]:
-        """It stays in its first block for longer than the test lasts."""
+        """Starts a writer that is so slow that it stays in its first block until the test ends."""
         words = f"freon hg -t 1 --rate 1 -n 1000 -p {name} --path ofs://{cluster.om}{BUCKET}".split()
         writer = clusters.enter_context(subprocess.Popen([cluster.binary, "--config", cluster.conf, *words]))
         clusters.callback(writer.kill)

@@ -19,7 +19,7 @@ def test_hdfs_native_writes_on_through_a_restart_of_three_gateways(clusters: Clu
     cluster.wait_for(
         "the gateways' heartbeats", lambda: all(str(it) in cluster.admin.attempt("admin", "status", "--json").stdout for it in ports.values())
     )
-    # The data follow the order of the addresses, and the calls another.
+    # The data go to the gateways in the order of their addresses. The client gets another order, so that its calls go elsewhere.
     command = [str(python), "-B", str(pathlib.Path(__file__).with_name("native_log.py")), *(addresses[name] for name in "acb")]
     writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

@@ -16,7 +16,7 @@ from tests.harness.ports import listens
 pytestmark = pytest.mark.hosts
 
 NAMENODE = "127.0.0.1:8020"
-# More than two searches for expired leases.
+# This is longer than two searches for expired leases.
 SEARCH_SECONDS = 6
 WRITER = """
 import hdfs_native, os, sys

@@ -16,7 +16,7 @@ def programs() -> Programs:
 
 @pytest.fixture(scope="module")
 def isolated(programs: Programs, module_clusters: Clusters) -> Clusters:
-    """The suites also try fixed addresses, such as localhost:100."""
+    """Gives the clusters a private network, because the clients' suites also try fixed addresses, such as localhost:100."""
     module_clusters.enter_context(hosts.private_namespaces(module_clusters.root))
     return module_clusters
 

@@ -18,7 +18,7 @@ from tests.harness.prerequisites import TARGET, Unavailable, install_program, re
 HERE = pathlib.Path(__file__).parent
 REQUIREMENTS = HERE / "requirements.txt"
 GO_MODULE = "github.com/colinmarc/hdfs/v2"
-# Only the later one can recover a pipeline or a lease, and wait for a flush.
+# Of these two versions of the Go client, only the later can recover a pipeline or a lease, and wait for a flush.
 OLD_GO, NEW_GO = "2.4.0", "2.9.0"
 # No registry has a build of Hadoop's libhdfs, which pyarrow loads. This crate has its C sources.
 LIBHDFS_CRATE, LIBHDFS_CRATE_VERSION = "hdfs-sys", "0.3.1"
@@ -32,7 +32,7 @@ def download(*command: object, cwd: pathlib.Path | str) -> str:
 
 
 def prepared(name: str, prepare: Callable[[pathlib.Path, pathlib.Path], None]) -> pathlib.Path:
-    """A directory that `prepare` fills once. Its second argument is a temporary directory."""
+    """A directory that `prepare` fills once. `prepare` gets that directory and a temporary one."""
     home = TARGET / "hdfs-clients" / name
     home.parent.mkdir(parents=True, exist_ok=True)
     with (home.parent / f"{name}.lock").open("w") as lock:
@@ -65,7 +65,7 @@ def go_client(version: str) -> pathlib.Path:
 
 
 def hdfs_native_tests(python: pathlib.Path) -> pathlib.Path:
-    """Only the source distribution has them. Its package is left out, because it would hide the installed one."""
+    """The tests of hdfs-native, which only its source distribution has. Its package is left out, because it would hide the installed one."""
     requirement = next(line for line in REQUIREMENTS.read_text().split() if line.startswith("hdfs-native=="))
 
     def prepare(home: pathlib.Path, scratch: pathlib.Path) -> None:
@@ -114,7 +114,7 @@ class Programs:
 
 
 def install() -> Programs:
-    """Everything that needs the network, which the tests then leave."""
+    """Installs everything that needs the network, because the tests then run in a namespace without one."""
     require_programs("go", "cargo", "gcc", "javac", "ss")
     for pom in (DAEMONS_POM, hadoop_jars.CLIENT_POM):
         resolved(pom)

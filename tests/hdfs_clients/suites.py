@@ -21,7 +21,7 @@ LONG_TEST_SECONDS_MAX = 600
 
 
 def put_go_fixtures(system: System, version: str) -> None:
-    """What the client's CI creates before its tests."""
+    """Creates the files that the Go client's own CI creates before its tests."""
     data = system.programs.go[version] / "testdata"
     system.go("hdfs", "mkdir", "/_test")
     system.go("hdfs", "chmod", "777", "/_test")
@@ -69,7 +69,7 @@ def run_pytest(system: System, name: str, *words: str | pathlib.Path, **variable
     file.touch()
     path = f"{HERE / 'inner'}:{system.programs.hdfs_native_tests}"
     environment = system.environment | {"OUTCOMES": str(file), "TEST_SECONDS_MAX": str(TEST_SECONDS_MAX), "PYTHONPATH": path} | variables
-    # A JVM uses the signals that the plugin `faulthandler` catches.
+    # The plugin `faulthandler` is disabled, because a JVM uses the signals that it catches.
     plugins = ["-p", "outcomes", "-p", "no:cacheprovider", "-p", "no:faulthandler"]
     command = [system.programs.python, "-m", "pytest", "-c", os.devnull, "--rootdir=/", "--tb=short", *plugins, *words]
     outcomes: Outcomes = {}
@@ -85,7 +85,7 @@ def run_pytest(system: System, name: str, *words: str | pathlib.Path, **variable
 def hdfs_native(system: System) -> Outcomes:
     outcomes: Outcomes = {}
     for file in sorted(system.programs.hdfs_native_tests.glob("tests/test_*.py")):
-        # Each file expects a new cluster.
+        # Each test file expects an empty cluster.
         system.go("driver", "reset")
         assertions, seconds = ("plain", LONG_TEST_SECONDS_MAX) if file.stem == "test_integration" else ("rewrite", TEST_SECONDS_MAX)
         options = ["--noconftest", "-p", "hdfs_native_fixtures", f"--assert={assertions}"]

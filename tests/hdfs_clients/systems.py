@@ -21,7 +21,7 @@ from tests.hdfs_clients.programs import NEW_GO, Programs
 
 # The suite of hdfs-native expects a trash.
 TRASH: dict[str, object] = {"fs.trash.interval": 60}
-# A pipeline of three can replace one.
+# With four datanodes, a pipeline of three can replace a failed member.
 DATANODES = 4
 CHORE_SECONDS_MAX = 120
 
@@ -50,7 +50,7 @@ class System:
 
     @functools.cached_property
     def environment(self) -> dict[str, str]:
-        """The default file system is the first NameNode, and the nameservice `prod` has all."""
+        """The environment of the clients. Their default file system is the first NameNode, and the nameservice `prod` has all NameNodes."""
         names = {f"nn{number}": address for number, address in enumerate(self.namenodes)}
         nameservice = {f"dfs.namenode.rpc-address.prod.{name}": address for name, address in names.items()} | {
             "dfs.nameservices": "prod",
@@ -126,7 +126,7 @@ def start_ozonide(clusters: Clusters, programs: Programs, layout: str) -> System
 
 
 class Reference:
-    """The outcomes on Apache HDFS, which starts when the first is missing in `directory`."""
+    """The outcomes on Apache HDFS, cached in `directory`. HDFS starts only when an outcome is missing there."""
 
     def __init__(self, clusters: Clusters, programs: Programs, directory: pathlib.Path) -> None:
         self.clusters, self.programs, self.directory = clusters, programs, directory

@@ -23,14 +23,14 @@ FAULTS = ["cut", "stop", "kill"]
 BYTES = {"write": 3_000_000, "append": 3_000_000, "read": 48 << 20}
 # fsspec cannot open a file to append, on any server. Its writes consist of appends.
 TRANSFERS = [(client, operation) for client in CLIENTS for operation in BYTES if (client, operation) != ("fsspec", "append")]
-# What a file has before an append. It ends inside a checksum's chunk.
+# The content of a file before an append. It ends in the middle of a checksum's chunk.
 OLD_CONTENT = b"old" * 333
 BLOCK_BYTES = 128 << 20
 TRANSFER_SECONDS_MAX = 90
 
 
 def source(system: System, operation: str) -> pathlib.Path:
-    """A local file. The one for reads is also in the cluster."""
+    """The local file with the data of a transfer. For a read, the file is also put into the cluster."""
     file = system.cluster.root / f"source-{operation}"
     if not file.exists():
         file.write_bytes(random.Random(1).randbytes(BYTES[operation]))
@@ -46,7 +46,7 @@ def driver(system: System, client: str) -> list[str | pathlib.Path]:
 
 
 def data_connection(system: System, pid: int) -> tuple[int, int] | None:
-    """The client's port and the server's."""
+    """The client's port and the server's port of the process's data connection, if it has one."""
     for line in run("ss", "--tcp", "--numeric", "--processes", "--no-header", "state", "established").stdout.splitlines():
         own, peer = map(int, re.findall(r":(\d+)\s", line + " ")[:2])
         if f"pid={pid}," in line and peer in system.ports:
@@ -85,7 +85,7 @@ def transfer(system: System, client: str, operation: str, fault: str) -> Outcome
             victim = system.ports[connection[1] if connection else web_port[0]]
             stopped[victim] = cluster.processes[victim].command
             (cluster.down if fault == "stop" else cluster.crash)(victim)
-            # A WebHDFS client has only one address.
+            # The daemon is restarted at once, because a WebHDFS client has no other address to try.
             if web_port:
                 system.start_again(*stopped.popitem())
         elif connection:

@@ -27,13 +27,13 @@ MEMORY, MEMORY_BYTES_MIN = pathlib.Path("/dev/shm"), 16 << 30
 
 
 def keep_data_in_memory(clusters: Clusters, cluster: Cluster) -> None:
-    """Memory makes syncs cheap. Only the logs outlive a failed test."""
+    """Puts the cluster's data on a tmpfs, where syncs are cheap. Only the logs then outlive a failed test."""
     if "TMPDIR" not in os.environ and MEMORY.is_dir() and shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN:
         (cluster.root / "data").symlink_to(clusters.enter_context(tempfile.TemporaryDirectory(prefix="ozonide-hdfs-", dir=MEMORY)))
 
 
 class QuickHdfs(Hdfs):
-    """Its one NameNode stands for both gateways."""
+    """An HDFS cluster whose one NameNode stands in for both of Ozonide's gateways."""
 
     def __init__(self, root: pathlib.Path, settings: dict[str, object], datanodes: int, heartbeat: str) -> None:
         super().__init__(root, USERS | QUICK_CLOSE | NAMENODE | settings, datanodes)
@@ -42,7 +42,8 @@ class QuickHdfs(Hdfs):
             (root / "conf" / name / "log4j.properties").write_text(LOG.format(level="WARN"))
 
     def words(self, name: str) -> list[str]:
-        # A block recovery begins with the next heartbeat. The NameNode would round the interval down to 0 seconds.
+        # The heartbeat is short, because a block recovery begins only with the next one. The NameNode does not get the setting, because it would
+        # round the interval down to 0 seconds.
         heartbeat = [] if name == "namenode" else [f"-Ddfs.heartbeat.interval={self.heartbeat}"]
         return [*SHORT_LIVED, "-Xmx1g", "-Xmn16m", *super().words(name), *heartbeat]
 

@@ -22,7 +22,7 @@ class SecureHdfs(Hdfs):
             "dfs.datanode.kerberos.principal": realm.principal("dn"),
             "dfs.datanode.keytab.file": realm.keytab("dn"),
             "dfs.web.authentication.kerberos.principal": f"HTTP/{HOST}@{realm.name}",
-            # Lets the DataNode start without HTTPS. It still requires SASL.
+            # This setting lets the DataNode start without HTTPS. It still requires SASL.
             "ignore.secure.ports.for.testing": "true",
         }
         super().__init__(root, {**own, **settings}, datanodes=1)

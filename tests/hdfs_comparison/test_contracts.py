@@ -21,7 +21,7 @@ CLASSES = {"hdfs": ".*", "webhdfs": r"Contracts.*|.*(RootDirectory|Truncate|XAtt
 PASSED_MIN = 140
 # Tests that must run and pass on Ozonide, whatever HDFS does.
 REQUIRED = ["Concat.*", "Truncate.*", "XAttr.*"]
-# Over WebHDFS, the rename may overtake the request that opens the file.
+# This test is required only over RPC, because over WebHDFS the rename may overtake the request that opens the file.
 RPC_REQUIRED = ["Append.testRenameFileBeingAppended"]
 # Why Ozonide does not pass tests that HDFS passes.
 REASONS = {
@@ -71,7 +71,7 @@ def on_hdfs(module_clusters: Clusters, client: Client, scheme: str) -> dict[str,
 def test_ozonide_passes_what_hdfs_passes(
     clusters: Clusters, client: Client, on_hdfs: dict[str, Result], scheme: str, layout: str, note: Callable[[str], None]
 ) -> None:
-    """The exceptions are those with a reason in this file."""
+    """The only tests that Ozonide may fail are those with a reason in `REASONS` or `WEB_REASONS`."""
     cluster = clusters.start(Ozonide(clusters.binary, clusters.root, {}, ["hdfs", "httpfs"], embedded=layout == "embedded"))
     on_ozonide = run_contracts(client, cluster, scheme)
     note(f"HDFS: {junit.summary(on_hdfs)}; Ozonide: {junit.summary(on_ozonide)}")

@@ -43,7 +43,7 @@ def test_distcp_preserves_metadata_bytes_and_access(clusters: Clusters, pytestco
     own = {
         "hadoop.security.authentication": "kerberos",
         "dfs.namenode.kerberos.principal": realm.principal("nn"),
-        # The renewer of the job's delegation tokens.
+        # This principal is the renewer of the job's delegation tokens.
         "yarn.resourcemanager.principal": realm.principal("admin"),
         "fs.ofs.impl": "org.apache.hadoop.fs.ozone.RootedOzoneFileSystem",
     }

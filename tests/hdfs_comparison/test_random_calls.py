@@ -17,7 +17,7 @@ from tests.hdfs_comparison.multiuser import QUICK_CLOSE, QuickHdfs, TwoGateways,
 CALLS = {"api": 100_000, "shell": 3_000}
 # HDFS has one DataNode, whatever the replication factor of a file.
 SETTINGS: dict[str, object] = {"dfs.replication": 1, "dfs.blocksize": "1m", "dfs.client.block.write.replace-datanode-on-failure.policy": "NEVER"}
-# HDFS corrupts a file on append if its last block does not begin at a checksum boundary, as after concat.
+# Each byte has its own checksum, because HDFS corrupts a file on append if its last block does not begin at a checksum boundary, as after concat.
 SERVER = SETTINGS | {"dfs.bytes-per-checksum": 1}
 # Composite CRCs do not depend on block boundaries.
 CLIENT: dict[str, object] = {"dfs.client.retry.window.base": 10, "dfs.checksum.combine.mode": "COMPOSITE_CRC"}

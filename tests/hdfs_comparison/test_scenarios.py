@@ -35,7 +35,7 @@ VICTIMS = [f"victim{number}" for number in range(6)]
 
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_scenarios_end_as_on_hdfs(clusters: Clusters, layout: str, pytestconfig: pytest.Config, note: Callable[[str], None]) -> None:
-    """They share a JVM and a cluster, so that their waits overlap."""
+    """All scenarios share a JVM and a cluster, so that their waits overlap."""
     names = [f"{source.stem}.{name}" for source in SOURCES for name in re.findall(r"@Test\s+public void (\w+)", source.read_text())]
     names = [name for name in names if re.search(pytestconfig.option.hdfs_scenarios, name)]
     assert names, "--hdfs-scenarios matches no scenario"
@@ -48,7 +48,7 @@ def test_scenarios_end_as_on_hdfs(clusters: Clusters, layout: str, pytestconfig:
         compiled.result()
     soft, hard = HDFS_LIMITS if is_control else OUR_LIMITS
     properties = {"first": cluster.address, "second": cluster.second, "web": cluster.web, "rootless": cluster.address, "soft": soft, "hard": hard}
-    # The scenarios kill all but the last, in the order of their ports, so that the peer of each is still alive.
+    # The scenarios kill all of these gateways but the last, in the order of their ports, so that the peer of each is still alive.
     victims = [] if is_control else sorted((start_gateway(cluster, name), name) for name in VICTIMS)
     if not is_control:
         properties["victims"] = ",".join(f"{address}/{cluster.processes[name].child.pid}" for address, name in victims)

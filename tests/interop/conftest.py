@@ -13,7 +13,8 @@ from tests.interop.shell import Shell
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "client" in metafunc.fixturenames:
         option, marker = metafunc.config.option, metafunc.definition.get_closest_marker("clients")
-        # A running cluster keeps what the first client has written, and only Java's answers are recorded.
+        # With --conf or --record, only Java's client runs: a running cluster would keep what the first client has written, and only Java's answers
+        # are recorded.
         default = marker.args if marker and not (option.conf or option.record) else ["java"]
         metafunc.parametrize("client", [option.client] if option.client else default)
 

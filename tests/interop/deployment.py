@@ -13,12 +13,12 @@ from tests.interop.shell import Shell, connect
 
 # By default, a Java datanode needs 20 GB of free space.
 LITTLE_FREE_SPACE = {"hdds.datanode.volume.min.free.space": "100MB", "hdds.datanode.volume.min.free.space.percent": "0.001"}
-# The rows of deleted keys remain in their tables.
+# With these settings, the rows of deleted keys remain in their tables.
 NO_DELETION = {"ozone.block.deleting.service.interval": "1h", "ozone.directory.deleting.service.interval": "1h"}
 
 
 class Mixed(Separate):
-    """Java Ozone runs the daemons in `java`, from their next start on. At first these are all."""
+    """A cluster in which Java Ozone runs the daemons in `java`, from their next start on. At first, `java` has all daemons."""
 
     def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, Any], **counts: int) -> None:
         clients.require_java()

@@ -73,13 +73,13 @@ def unverified_context() -> ssl.SSLContext:
 
 
 def requires_sasl(port: int) -> bool:
-    # Version 9, service class 0, no authentication, and a context that is never read.
+    # The request has version 9, service class 0, no authentication, and a context that is never read.
     return b"SIMPLE authentication is not enabled" in exchange(port, b"hrpc\x09\x00\x00" + b"\x00\x00\x00\x02\x00\x00")
 
 
 def requires_tls(port: int) -> bool:
     response = exchange(port, HTTP2_PREFACE)
-    # At most a TLS alert, and no HTTP/2 frame.
+    # The response may be a TLS alert, but not an HTTP/2 frame.
     return not response or response.startswith(b"\x15\x03")
 
 
@@ -108,5 +108,5 @@ def requires_login(server: str) -> bool:
 
 
 def requires_signature(server: str) -> bool:
-    # That the bucket does not exist is no secret.
+    # 404 is acceptable too, because it is no secret that the bucket does not exist.
     return get(f"{server}/bucket").status in (403, 404)

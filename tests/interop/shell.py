@@ -15,7 +15,7 @@ from tests.harness.clusters import Clusters
 
 HERE = pathlib.Path(__file__).resolve().parent
 MIB = 1 << 20
-# From the start of the daemons until the first RATIS/THREE key can be written.
+# The time limit from the start of the daemons until the first RATIS/THREE key can be written.
 READY_SECONDS_MAX = 120
 JVM_EXIT_SECONDS_MAX = 5
 # What Everything.java uploads.
@@ -89,7 +89,7 @@ class Shell:
         return (self.work / "back").read_bytes()
 
     def assert_content(self, key: str, expected: bytes) -> None:
-        # pytest would compute a diff of megabytes.
+        # The comparison is outside the assertion, because pytest would compute a diff of megabytes.
         is_equal = (found := self.read(key)) == expected
         assert is_equal, f"{self.name} reads other content from {key}: {len(found)} bytes, expected {len(expected)}"
 
@@ -104,7 +104,7 @@ class Shell:
 
 
 def connect(clusters: Clusters, cluster: Cluster, name: str) -> Shell:
-    """Java's client runs all commands in one JVM, which ends with `clusters`."""
+    """A client of the cluster. Java's client runs all commands in one JVM, which ends with `clusters`."""
     shell = connect_as(clusters, cluster, name)
     if name == "java":
         jvm = clients.JavaClient(cluster.conf, shell.work)
@@ -116,7 +116,7 @@ def connect(clusters: Clusters, cluster: Cluster, name: str) -> Shell:
 def connect_as(
     clusters: Clusters, cluster: Cluster, name: str, environment: Mapping[str, str] | None = None, seconds: int = clients.COMMAND_SECONDS_MAX
 ) -> Shell:
-    """Each command has a process of its own, and at most `seconds`. All clients of a test share their working directory."""
+    """A client that runs each command in a new process, for at most `seconds`. All clients of a test share their working directory."""
     if name == "java":
         clients.require_java()
     work = clusters.root / "work"
@@ -126,7 +126,7 @@ def connect_as(
 
 
 def _end(jvm: subprocess.Popen[bytes]) -> None:
-    """After a failure, the JVM may still be retrying a request."""
+    """Ends the JVM, by force if necessary, because after a failure it may still be retrying a request."""
     with contextlib.suppress(subprocess.TimeoutExpired):
         jvm.communicate(timeout=JVM_EXIT_SECONDS_MAX)
     jvm.kill()

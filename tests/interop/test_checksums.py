@@ -14,10 +14,10 @@ from tests.interop.shell import MIB, PARTS, Shell, connect
 
 BLOCK_BYTES = 16 * MIB
 CRC_BYTES = 16 << 10
-# A file system of the Java client keeps the settings of its first use unless it is not kept.
+# The cache of file systems is disabled, because a cached one keeps the settings of its first use.
 MD5_MODE = "-D fs.ofs.impl.disable.cache=true -D fs.o3fs.impl.disable.cache=true -D ozone.client.checksum.combine.mode=MD5MD5CRC"
-# Nothing, one byte, one CRC and a byte more, one chunk and a byte more, two blocks, three blocks (the genuine client digests its
-# buffer of block checksums with the unused rest, which begins at three).
+# The sizes are nothing, one byte, one CRC and a byte more, one chunk and a byte more, two blocks, and three blocks. From three blocks on, the Java
+# client's buffer of block checksums has an unused rest, which it digests too.
 SIZES = (0, 1, CRC_BYTES, CRC_BYTES + 1, 4 * MIB, 4 * MIB + 1, BLOCK_BYTES + 5, 2 * BLOCK_BYTES + CRC_BYTES + 1)
 EMPTY = ("MD5-of-0MD5-of-0CRC32", f"{0:024x}{hashlib.md5(bytes(32)).hexdigest()}")
 
@@ -62,7 +62,7 @@ def md5_of_md5(blocks, name="CRC32", crc=zlib.crc32):
 
 
 def buffered(checksum):
-    """`sh key checksum` shows the whole buffer that an MD5 was written to."""
+    """Pads an MD5 checksum as `sh key checksum` does, which shows the whole buffer that the MD5 was written to."""
     name, value = checksum
     return name, value if name.startswith("COMPOSITE") else value.ljust(64, "0")
 

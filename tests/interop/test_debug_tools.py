@@ -6,7 +6,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.prerequisites import REPOSITORY
 from tests.interop.shell import MIB, Shell, connect
 
-# Database, its directory in golden/, table, and words of which the scan must print one.
+# Each row has a database, its directory in golden/, a table, and words of which the scan must print one.
 SCANS = (
     ("om.db", "om", "keyTable", ("/disk/disk/THREE",)),
     ("om.db", "om", "volumeTable", ("/disk",)),

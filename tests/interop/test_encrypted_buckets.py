@@ -39,7 +39,7 @@ def ours(module_clusters: Clusters, java: Shell) -> Shell:
 
 @pytest.fixture
 def isolated_java(module_clusters: Clusters, java: Shell) -> Shell:
-    """For commands that end the JVM with an exception."""
+    """A Java client with a JVM for each command, for the commands that end the JVM with an exception."""
     return connect_as(module_clusters, java.cluster, "java")
 
 
@@ -53,7 +53,7 @@ def buckets(java: Shell, ours: Shell) -> None:
 
 
 def assert_same(java: Shell, ours: Shell, line: str) -> str:
-    """Both clients print the same, even if the command fails."""
+    """Asserts that both clients print the same, even if the command fails."""
     expected, found = java.attempt(line), ours.attempt(line)
     assert (found.code, found.out, found.err.strip()) == (expected.code, expected.out, expected.err.strip()), line
     return found.out

@@ -7,13 +7,13 @@ from tests.harness import clients
 from tests.harness.clusters import Clusters
 from tests.interop.shell import Shell, connect
 
-# Each of 256 threads holds a chunk of 4 MB.
+# The heap is large, because each of 256 threads holds a chunk of 4 MB.
 HEAP = "3g"
 OBJECT_STORE = "-D ozone.client.fs.default.bucket.layout=OBJECT_STORE"
 
 
 def java_freon(shell: Shell, line: str, runs: int) -> str:
-    """Asserts that all runs succeed, and returns the output. Freon does not end cleanly in a shared JVM."""
+    """Runs Java's freon in its own JVM, because it does not end cleanly in a shared one. Asserts that all runs succeed, and returns the output."""
     answer = clients.java(shell.cluster.conf, "freon", *line.split(), "-n", str(runs), cwd=shell.work, heap=HEAP)
     assert_success(answer, line, runs)
     return answer.out + answer.err
@@ -59,7 +59,7 @@ def test_each_freon_validates_the_keys_of_the_other(clusters: Clusters, shell: S
 
 
 def test_many_keys_are_listed_in_order(shell: Shell, full_sizes: bool) -> None:
-    """Over several pages, from a start key, and by prefix."""
+    """The listings span several pages, begin at a start key, and select by prefix."""
     count, bucket = 100_000 if full_sizes else 2500, shell.create_bucket("listing")
     java_freon(shell, f"{OBJECT_STORE} ommg --operation CREATE_KEY -t 16 -v listing -b listing", count)
 

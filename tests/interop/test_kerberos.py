@@ -26,7 +26,7 @@ KEY_BYTES = 100_000
 SECONDS_AFTER_CRASH = 35
 COMMAND_SECONDS_MAX = 60
 ROOT_SECONDS = 70
-# Longer than what it signs, as it has to be.
+# As the product requires, the secret keys and the root certificate live longer than what they sign.
 SHORT_LIVES = {
     "hdds.secret.key.rotate.duration": "10s",
     "hdds.secret.key.rotate.check.duration": "1s",
@@ -36,7 +36,7 @@ SHORT_LIVES = {
     "hdds.x509.renew.grace.duration": "PT15S",
     "hdds.x509.max.duration": f"PT{ROOT_SECONDS}S",
     "hdds.x509.ca.rotation.enabled": "true",
-    # Java clients hold these against the grace period.
+    # Java clients check that these two are shorter than the grace period.
     "hdds.x509.ca.rotation.check.interval": "PT1S",
     "hdds.x509.ca.rotation.ack.timeout": "PT5S",
 }
@@ -59,7 +59,7 @@ PROTECTIONS = (
     ("https login", r"(ozone|hdds)\.(om|scm|datanode|s3g\.webadmin)\.https-address"),
 )
 
-# Returns the client of a user; by default, Ozonide's.
+# A `Login` takes a user and returns that user's client, by default Ozonide's.
 Login = Callable[..., Shell]
 
 
@@ -205,7 +205,7 @@ def test_every_open_port_requires_credentials(cluster: Secure) -> None:
 
 
 def test_no_request_fails_during_renewals_and_crashes(cluster: Secure, login: Login, load: Load, first_root_expiry: float) -> None:
-    """It runs last, so that the load also covers the other tests."""
+    """This test runs last, so that the load also covers the other tests."""
     certificate = copy_certificate(cluster.root / "data/om1", cluster.root / "om1.pem")
     port = next(port for port, protection in protections(cluster, "om2").items() if protection == "mutual tls")
     assert not open_ports.rejects_certificate(port, certificate)

@@ -50,7 +50,7 @@ def admin(module_clusters: Clusters, cluster: Local) -> Shell:
 
 @pytest.fixture(scope="module", autouse=True)
 def alice(admin: Shell) -> Shell:
-    """She may write to /vol/bucket."""
+    """The client of Alice, who may write to /vol/bucket."""
     admin.run(f"fs -mkdir -p ofs://{admin.cluster.om}/vol/bucket")
     admin.run("sh volume addacl -a user:alice:a[ACCESS],user:alice:a[DEFAULT] /vol")
     admin.run("sh bucket addacl -a user:alice:a /vol/bucket")

@@ -21,20 +21,21 @@ WRITE_SECONDS_MAX = 240
 ROWS_MAX = 1_000_000
 SETTINGS = {"hdds.datanode.volume.min.free.space": "500MB", "ozone.scm.block.size": "16MB"} | NO_DELETION
 
-# What each member writes for itself, or what ours does otherwise on purpose (docs/reference/differences.md): numbers of fields.
+# Each member writes these rows for itself, so they are not compared.
 OWN_ROWS = {b"/s3v"}
-# Each Ozonide OM derives these for itself, and they go stale when a Java OM takes over its directory (docs/reference/on-disk.md).
+# Each Ozonide OM derives these tables for itself, and they go stale when a Java OM takes over its directory (docs/reference/on-disk.md).
 DERIVED_TABLES = {"usageTable", "containerKeyTable"}
 LEFT_OUT = {
-    # The owner of a folder that is renamed, which Java forgets.
+    # These protobuf fields may differ between members, some of them on purpose (docs/reference/differences.md).
+    # Java forgets the owner of a directory that is renamed.
     "directoryTable": [(9,)],
-    # Usage that Java takes off for deleted folders and never puts on.
+    # Java subtracts usage for deleted directories that it has never added.
     "bucketTable": [(22,)],
-    # The last change of keys that are deleted in a batch.
+    # This is the update id of keys that are deleted in a batch.
     "deletedTable": [(1, 15)],
-    # What an SCM knows from its own clock and from datanodes: use, number of keys, times, sequence.
+    # Each SCM has these from its own clock and from datanodes: the used bytes, the number of keys, a time, and the sequence id.
     "containers": [(4,), (5,), (6,), (9,)],
-    # Who leads a pipeline.
+    # These fields concern the leader of a pipeline.
     "pipelines": [(6,), (100,), (101,)],
 }
 
@@ -70,7 +71,7 @@ def without(data, paths):
             at += 8 if wire == 1 else 4
         if () not in inner:
             kept.append((number, data[begin:at]))
-    # Java may write fields in another order, and lists keep theirs.
+    # The fields are sorted because Java may write them in another order. The sort is stable, so lists keep their order.
     return tuple(sorted(kept, key=lambda field: field[0]))
 
 
@@ -101,7 +102,7 @@ def replace_and_make_leader(cluster: Mixed, ours: Shell, name: str, service: str
 
 
 def write_all_kinds_of_rows(java: Shell, volume: str) -> None:
-    """Trees, renames, deletions, ACLs, quotas, multipart uploads, open keys and an S3 secret."""
+    """Writes directories, renames, deletions, ACLs, quotas, multipart uploads, open keys and an S3 secret."""
     root, om = f"/{volume}", java.cluster.om
     for line in (
         f"sh volume create {root}",

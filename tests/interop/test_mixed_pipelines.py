@@ -33,7 +33,7 @@ SETTINGS = {
     "hdds.container.report.interval": "20s",
     "ozone.scm.pipeline.creation.interval": "5s",
 }
-# A follower that was down cannot catch up from the log. A Java datanode does not start with such small segments.
+# With these settings, a follower that was down cannot catch up from the log. A Java datanode does not start with such small segments.
 EARLY_PURGE = {
     "hdds.ratis.snapshot.threshold": 20,
     "hdds.container.ratis.log.purge.gap": 10,
@@ -99,7 +99,7 @@ def under_load(clusters: Clusters, java_datanodes: int, settings: dict[str, Any]
         yield cluster, java, writer
     writer.verify(java)
     await_equal_replicas(cluster, time.monotonic())
-    # The tool starts a JVM for each key.
+    # Only two keys are verified this way, because the tool starts a JVM for each.
     for key in sorted(writer.acknowledged)[-2:]:
         verify_with_java_tool(java, key)
 

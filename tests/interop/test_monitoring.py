@@ -28,7 +28,7 @@ def api(address: str, path: str) -> Any:
 
 
 def put_and_get_object(gateway: str) -> None:
-    """Latency percentiles exist only for S3 operations that have run. The gateway does not check the signature."""
+    """Sends some S3 requests, because latency percentiles exist only for operations that have run. The gateway does not check the signature."""
     headers = {"Authorization": "AWS alice:any", "Date": email.utils.formatdate(usegmt=True)}
     for method, path, body in [("PUT", "metrics", None), ("PUT", "metrics/key", b"data"), ("GET", "metrics/key", None)]:
         with OPENER.open(urllib.request.Request(f"http://{gateway}/{path}", body, headers, method=method), timeout=30) as response:
@@ -40,19 +40,19 @@ def expressions() -> list[str]:
     shown = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
     rules = re.findall(r"expr: (.*)", (DEPLOY / "alerts.yml").read_text())
     metrics = {name for rule in rules for name in re.findall(r"\b[a-z]+(?:_\w+){2,}", rule)}
-    # It exists only after a backup; tests/faults/test_recovery.py checks it.
+    # This metric exists only after a backup, so tests/faults/test_recovery.py checks it.
     return shown + sorted(metrics - {"scm_recovery_metrics_newest_backup_age_seconds"})
 
 
 def failures(address: str) -> list[str]:
     empty = [f"no data: {it}" for it in expressions() if not api(address, f"query?query={urllib.parse.quote(it)}")["result"]]
-    # How full the disk of this machine is, is no matter of the cluster.
+    # This alert is ignored, because it depends on how full the test machine's disk is.
     alerts = {alert["labels"]["alertname"] for alert in api(address, "alerts")["alerts"]} - {"ClusterNearlyFull"}
     return empty + [f"alert: {name}" for name in sorted(alerts)]
 
 
 def test_the_configuration_is_valid_and_alerts_fire() -> None:
-    # Since Debian 13 it has a package of its own.
+    # Since Debian 13, promtool has a package of its own.
     promtool = shutil.which("promtool", path=Path(install_program("prometheus")).parent) or install_program("promtool")
     run(promtool, "check", "config", DEPLOY / "prometheus.yml")
     run(promtool, "test", "rules", REPOSITORY / "tests/interop/alerts.yml")

@@ -8,7 +8,7 @@ from tests.interop.shell import Shell, connect
 
 pytestmark = pytest.mark.clients("java", "ours")
 
-# Command, exit code, and a text on stdout or stderr.
+# Each row has a command, its exit code, and a text on stdout or stderr.
 ADDRESSING = [
     ("sh volume create o3://first/one", 0, ""),
     ("sh volume create o3://second/two", 0, ""),
@@ -32,7 +32,7 @@ ADDRESSING = [
     ("fs -rm -r -skipTrash ofs://first/one/fso/dir", 0, "Deleted ofs://first/one/fso/dir"),
     ("getconf -ozonemanagers", 0, ""),
 ]
-# Both clients print the same.
+# Both clients must print the same for these commands.
 SAME = [
     "admin om roles -id first",
     "admin om roles --service-id first --json",
@@ -45,11 +45,11 @@ SAME = [
     "admin safemode status",
     "admin om list-open-keys --service-id first --prefix /one/fso --length 5 --show-deleted",
 ]
-# (by our client, command, exit code, a text on stdout or stderr)
+# Each row has whether Ozonide's client runs the command, the command, its exit code, and a text on stdout or stderr.
 UPGRADE = [
     (False, "admin om cancelprepare -id nobody", 255, "ozone.om.service.ids"),
     (False, "admin om cancelprepare -id first", 0, "Cancel prepare succeeded, cluster can now accept write requests."),
-    # The Java command looks for each Ozone Manager at port 9862, wherever it is: it is not to look at all.
+    # The Java command looks for each Ozone Manager at port 9862, whatever its real port is, so `-pt 0` keeps it from looking at all.
     (False, "admin om prepare -id first -tact 1 -pt 0", 255, "successfully returned with Transaction Id : ["),
     (
         False,

@@ -10,7 +10,7 @@ from tests.harness.ports import listens
 from tests.interop.deployment import LITTLE_FREE_SPACE, NO_DELETION, Mixed
 from tests.interop.shell import MIB, Shell, connect, connect_as
 
-# Java daemons on a busy machine take their time.
+# The limit is long, because Java daemons start slowly on a busy machine.
 READY_SECONDS_MAX = 240
 # The tables that a turn leaves rows in.
 TABLES = [

@@ -22,7 +22,7 @@ SETTINGS = {
 
 
 def run_directive(shell: Shell, variables: dict[str, str], verb: str, name: str, *rest: str) -> None:
-    """A `%` line of a transcript."""
+    """Executes a `%` line of a transcript."""
     file = shell.work / name
     if verb == "let":
         variables.setdefault(name, " ".join(rest))
@@ -96,5 +96,5 @@ def test_commands_match(check: Callable[[str], None], name: str) -> None:
 @pytest.mark.clients("ours")
 @pytest.mark.parametrize("name", ["fs-names", "fs-copies", "fs-trash", "fs-options", "sh-options"])
 def test_edge_cases_match(check: Callable[[str], None], name: str) -> None:
-    """Dots, globs, Unicode, existing targets, the trash, every option, invalid numbers."""
+    """These transcripts cover dots, globs, Unicode, existing targets, the trash, every option, and invalid numbers."""
     check(name)

@@ -36,7 +36,7 @@ def save_pause(archive: Path, program: Path) -> None:
 
 
 def save_ozonide(archive: Path, binary: Path, tag: str) -> None:
-    """It has the files, the variables and the user of deploy/container/Dockerfile."""
+    """Saves an image of Ozonide that has the files, the variables and the user of deploy/container/Dockerfile."""
     root, dockerfile = archive.with_name("root"), (REPOSITORY / "deploy/container/Dockerfile").read_text()
     run("install", "-d", root / "usr/local/bin", root / "usr/lib")
     run("install", "-d", "-o", 1000, "-g", 1000, root / "data", root / "etc/hadoop", root / "var/log/hadoop")

@@ -44,7 +44,7 @@ class Namespace(Deployment):
             self.shell(f"kubectl delete namespace {self.name} --wait=false; kubectl delete pod --all --grace-period=1")
 
     def _keep_logs(self, ended: threading.Event) -> None:
-        """Kubelet deletes a log with its pod. The name of the link ends with the number of restarts before it."""
+        """Keeps a hard link to each log, because kubelet deletes a log with its pod. The link's name ends with the number of earlier restarts."""
         while not ended.wait(0.5):
             for folder in (self.node.work / "var/log/pods").glob(f"{self.name}_*"):
                 _, pod, uid = folder.name.split("_")
@@ -54,9 +54,9 @@ class Namespace(Deployment):
                             os.link(log, self.root / f"{pod}.{uid[:4]}.{log.parent.name}.{log.name}")
 
     def shell(self, script: str, stdin: str = "") -> str:
-        """Its commands and their output are appended to commands.txt."""
+        """Runs a script, and appends its commands and their output to commands.txt."""
         began, output = time.strftime("%T"), self.root / "output"
-        # A file, unlike a pipe, does not wait for the background jobs of the script.
+        # The output goes to a file, because reading a pipe would wait for the background jobs of the script.
         with output.open("w") as stdout, (self.root / "commands.txt").open("a+") as transcript:
             start = transcript.tell()
             print(f"{began} $ {script.strip()}", file=transcript, flush=True)
@@ -69,7 +69,7 @@ class Namespace(Deployment):
         return text
 
     def follow(self, heading: str, block: int = 0, replacing: dict[str, str] | None = None) -> str:
-        """Runs commands of the manual. Where it ends a loop at a failure, the test fails."""
+        """Runs commands of the manual. Where the manual ends a loop at a failure, the test fails instead."""
         script = manual.listing("deploy/kubernetes.md", heading, block).replace(" || break", "")
         for old, new in (replacing or {}).items():
             assert old in script

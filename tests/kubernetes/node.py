@@ -35,7 +35,7 @@ class Node:
         self.work, self.pid = work, pid
         path = f"{programs}/bin:{helm_directory()}:{Path(sys.executable).parent}:{os.environ['PATH']}"
         variables = [f"PATH={path}", f"HOME={work}/home", f"KUBECONFIG={work}/kubeconfig", "AWS_EC2_METADATA_DISABLED=true"]
-        # Runs a client on the node's network, where it reaches the API server, pods and Services, and nothing else.
+        # This prefix runs a client on the node's network, where it reaches the API server, pods and Services, and nothing else.
         self.prefix = ["nsenter", f"--target={pid}", "--net", "env", "-i", *variables]
 
     def inside(self, *command: object) -> str:
@@ -82,7 +82,7 @@ def running(binary: Path) -> Iterator[Node]:
             try:
                 yield node
             finally:
-                # This returns when all its processes are gone.
+                # Killing the node's first process ends all others, and the holder exits when they are gone.
                 run("kill", node.pid)
                 holder.wait()
 

@@ -36,7 +36,7 @@ class Objects:
         self.s3.create_bucket(Bucket=BUCKET)
 
     def connect(self, address: str) -> None:
-        """kube-proxy adds a pod to its Service a moment after that is ready."""
+        """Waits until the Service responds before it creates the client, because kube-proxy adds a pod only a moment after the pod is ready."""
         eventually(run, "curl", "--noproxy", "*", "--silent", "--max-time", "2", f"http://{address}:9878/")
         config = botocore.config.Config(retries={"total_max_attempts": 1}, signature_version="s3v4", proxies={})
         self.s3 = boto3.client("s3", "us-east-1", endpoint_url=f"http://{address}:9878", config=config, **self.credentials)

@@ -40,7 +40,7 @@ class Release:
         return self.namespace.shell(f"kubectl exec ozone-om-0 -- ozone admin {command}")
 
     def query(self, command: str) -> Any:
-        """Also of a command whose exit code reports a problem."""
+        """The JSON output of an `ozone admin` command, even if its exit code reports a problem."""
         return json.loads(self.admin(f"{command} --json || true"))
 
     def write_until_on(self, pod: str) -> None:
@@ -52,7 +52,7 @@ class Release:
         self.namespace.until(f"{pod} has replicas", has_replicas, 600)
 
     def check(self) -> None:
-        """Every byte is there, with all its replicas, and `status` is OK."""
+        """Checks that every byte is there with all its replicas, and that `status` is OK."""
         self.objects.add_and_check_all()
         self.namespace.until("status is OK", lambda: not self.query("status")["problems"])
         self.namespace.follow("Install", 1)

@@ -23,7 +23,7 @@ LISTENING = "0A"
 
 
 def open_ports(namespace: Namespace, pod: str) -> set[int]:
-    """All that do not listen on loopback, whether the chart names them or not."""
+    """All ports on which a pod listens, except on loopback, whether the chart names them or not."""
     rows = [line.split() for line in namespace.shell(f"kubectl exec {pod} -- cat /proc/net/tcp /proc/net/tcp6").splitlines()]
     return {int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == LISTENING and not row[1].startswith("0100007F")}
 

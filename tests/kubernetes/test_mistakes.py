@@ -56,7 +56,7 @@ def test_no_datanode_goes_whose_replicas_the_others_lack(namespace: Namespace) -
 
 
 def test_the_hook_passes_before_the_first_installation(namespace: Namespace) -> None:
-    """Argo CD runs it then."""
+    """Argo CD runs the hook even before the first installation."""
     namespace.shell(f"""
         helm template ozone deploy/helm/ozonide -n {namespace.name} -s templates/secrets.yaml -s templates/jobs.yaml | kubectl create -f -
         kubectl wait job/ozone-shrink --for=condition=Complete --timeout=2m

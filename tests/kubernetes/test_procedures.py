@@ -129,7 +129,7 @@ def test_a_pod_reads_only_what_its_service_account_was_granted(namespace: Namesp
     assert namespace.shell(f"kubectl exec stranger -- curl -so /dev/null -w %{{http_code}} {variables['AWS_ENDPOINT_URL']}/{BUCKET}/key-1") == "403"
 
     def aws(account: str, command: str) -> str:
-        """The image has no AWS CLI, so this one gets the pod's variables and token."""
+        """Runs the test machine's AWS CLI with the pod's variables and token, because the image has no AWS CLI."""
         own = variables | {"AWS_WEB_IDENTITY_TOKEN_FILE": f"{account}.token", "AWS_ENDPOINT_URL": release.objects.s3.meta.endpoint_url}
         return namespace.shell(f"rm -rf ~/.aws; {' '.join(map('='.join, own.items()))} aws s3 {command}", "report")
 

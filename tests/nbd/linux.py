@@ -16,7 +16,7 @@ from tests.harness.prerequisites import Unavailable, require_programs
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-guest"
 PACKAGES = ("busybox-static", "nbd-client", "libnl-3-200", "libnl-genl-3-200")
 MODULES = "virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net nbd"
-# How the guest reaches the loopback interface of its host.
+# The guest reaches the loopback interface of its host at this address.
 HOST = "10.0.2.2"
 INIT = f"""#!/bin/busybox sh
 /bin/busybox mkdir -p /dev /proc /sys /tmp /var/lock
@@ -95,7 +95,7 @@ class Linux:
 
 @contextlib.contextmanager
 def booted(work: pathlib.Path, *options: str) -> Iterator[Linux]:
-    """It ends with a power cut."""
+    """Boots a guest, and cuts its power at the end of the block."""
     require_programs("qemu-system-x86_64")
     if not (CACHE / "init").exists() or (CACHE / "init").read_text() != INIT:
         build_images()

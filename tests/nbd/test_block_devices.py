@@ -49,7 +49,7 @@ def mounted(file: pathlib.Path, directory: pathlib.Path, *options: str) -> Itera
 
 
 def write_files(directory: pathlib.Path, synced: dict[str, str], dice: random.Random) -> None:
-    """Until the disk fails."""
+    """Writes and syncs files until the disk fails."""
     with contextlib.suppress(OSError):
         while True:
             name, data = f"{dice.getrandbits(64):x}", dice.randbytes(dice.choice((100, 9_000, 300_000)))

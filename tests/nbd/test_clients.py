@@ -14,7 +14,7 @@ from tests.harness.prerequisites import Unavailable, require_programs
 
 
 def test_unflushed_writes_survive_a_server_crash(clusters: Clusters) -> None:
-    """QEMU's unflushed writes survive the death of the server. With a token, it is rejected if the journal is lost too."""
+    """QEMU's unflushed writes survive the death of the server. If the journal is lost too, a QEMU with a token is rejected."""
     it = served(clusters)
     it.disk("create", DISK, "--size", "64MB")
     with it.qemu(DISK) as vm:
@@ -115,7 +115,7 @@ def give_up(it: Served, sector: int, is_socket_full: bool) -> bytes:
 
 
 def test_writes_of_a_closed_connection_do_not_overwrite_newer_ones(clusters: Clusters) -> None:
-    """The waiting writes of a closed connection do not overwrite newer ones. Those before a disconnect request are done."""
+    """The waiting writes of a closed connection do not overwrite newer ones. Writes that precede a disconnect request are executed."""
     it = served(clusters)
     it.disk("create", DISK, "--size", "1GB")
     for number in range(4):

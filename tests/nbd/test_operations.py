@@ -83,7 +83,7 @@ def test_a_truncated_full_diff_leaves_no_disk(clusters: Clusters) -> None:
 
 
 def test_a_disk_stays_usable_at_its_quota(clusters: Clusters) -> None:
-    """Overwrites go on within a quota of bytes or names. With a full one, a disk is read, trimmed and deleted."""
+    """Overwrites go on within a quota of bytes or names. When the quota is exhausted, a disk can still be read, trimmed and deleted."""
     require_programs("fio")
     it = served(clusters)
     disk = "/vol1/small/vm"

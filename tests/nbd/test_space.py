@@ -98,7 +98,7 @@ def test_a_guest_that_has_filled_the_datanodes_goes_on_after_a_trim(clusters: Cl
 
 
 def test_reads_and_trims_pass_the_waiting_writes_of_their_connection(clusters: Clusters) -> None:
-    """The writes keep their order, and so does a trim of their range."""
+    """The waiting writes keep their order, and a trim of their range keeps its place among them."""
     it = served(clusters, on_images=True)
     cluster = it.daemons
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
@@ -148,7 +148,7 @@ def test_trims_that_exhaust_the_reserve_damage_no_container(clusters: Clusters) 
 
 
 def test_writers_on_full_datanodes_stay_within_the_memory_budget(clusters: Clusters, note: Callable[[str], None]) -> None:
-    """Each of five disks gets a part of it, and goes on when there is space."""
+    """Each of five disks gets a part of the budget, and goes on when there is space."""
     it = served(clusters, {"ozonide.nbd.memory.max": "64MB"}, on_images=True)
     cluster, disks, piece = it.daemons, [f"{DISK}{number}" for number in range(5)], b"b" * MB
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
@@ -178,7 +178,7 @@ def test_writers_on_full_datanodes_stay_within_the_memory_budget(clusters: Clust
 
 
 def test_reads_pass_a_trim_that_waits_for_the_reserve(clusters: Clusters) -> None:
-    """A later write to its range still comes after it."""
+    """A later write to the trimmed range still comes after the trim."""
     it = served(clusters, on_images=True)
     cluster, piece = it.daemons, b"b" * (4 * MB)
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
@@ -206,7 +206,7 @@ def test_reads_pass_a_trim_that_waits_for_the_reserve(clusters: Clusters) -> Non
 
 
 def test_a_follower_without_space_for_large_writes_still_takes_trims(clusters: Clusters, note: Callable[[str], None]) -> None:
-    """Otherwise each trim fails a pipeline, and the new ones use up the follower's reserve."""
+    """Otherwise each trim would fail a pipeline, and the new pipelines would use up the follower's reserve."""
     it = served(clusters, dict.fromkeys(FAST_FAILURE_DETECTION), on_images=True)
     cluster = it.daemons
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))

@@ -16,7 +16,7 @@ def admin(clusters: Clusters) -> RangerAdmin:
 
 @pytest.fixture
 def start(clusters: Clusters, admin: RangerAdmin) -> Callable[..., Guarded]:
-    """At first only the superuser may do anything."""
+    """A function that starts a cluster, in which at first only the superuser may do anything."""
 
     def start(settings: Mapping[str, object] | None = None, oms: int = 1, **files: Mapping[str, object]) -> Guarded:
         guarded = Guarded(clusters, admin, settings or {}, oms)

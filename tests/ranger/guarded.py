@@ -27,7 +27,7 @@ def statement(effect: str, principal: str | None, key: str = "*") -> bytes:
 
 
 class Guarded:
-    """Its OMs poll five times a second. tests/simulation has the default."""
+    """A cluster whose OMs poll Ranger Admin five times a second. tests/simulation covers the default interval."""
 
     def __init__(self, clusters: Clusters, admin: RangerAdmin, settings: Mapping[str, object], oms: int = 1) -> None:
         self.admin = admin
@@ -37,7 +37,7 @@ class Guarded:
         self.configure()
 
     def configure(self, security: Mapping[str, object] | None = None, audit: Mapping[str, object] | None = None) -> None:
-        """From the next start on."""
+        """Writes the files of Ranger's plugin, which take effect at the next start."""
         for om in self.cluster.oms:
             own = {"policy.rest.url": self.admin.url, "policy.cache.dir": self.cache / om, "policy.pollIntervalMs": 200}
             ranger.write_plugin_files(self.cluster.root / "conf" / om, own | dict(security or {}), audit)
@@ -58,7 +58,7 @@ class Guarded:
         self.await_polls()
 
     def await_polls(self) -> None:
-        """Until the only OM has begun a poll, and ended it."""
+        """Waits until the only OM has both begun and finished a new poll."""
         polls = lambda: sum("/policies/" in path for path, _ in self.admin.requests)  # noqa: E731
         before = polls()
         self.cluster.wait_for("a poll", lambda: polls() >= before + 2)
@@ -106,7 +106,7 @@ class Guarded:
         return key, secret
 
     def s3(self, user: str | None, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] | None = None) -> tuple[int, bytes]:
-        """`None` is anonymous."""
+        """Sends an S3 request as `user`, or anonymously if that is `None`."""
         if user:
             return sigv4.request(self.s3_address, method, path, *self.key_of(user), body, headers=headers)
         try:
@@ -116,7 +116,7 @@ class Guarded:
         return response.status, response.read()
 
     def assume_role(self, user: str, role: str, trust: str, permissions: str) -> Callable[[str, str], tuple[int, bytes]]:
-        """Creates the role, and returns what sends the requests of a session."""
+        """Creates the role and assumes it. Returns a function that sends requests in that session."""
         self.key_of(user)
         for name, text in (("trust", trust), ("permissions", permissions)):
             (self.cluster.root / name).write_text(text)

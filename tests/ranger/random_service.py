@@ -33,7 +33,7 @@ class Generator:
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
         self.count = 0
-        # Each service has a character, so that rare combinations are common in some.
+        # Each service draws its own shares, so that rare combinations are common in some services.
         self.override_share, self.deny_share = self.random.choice([0, 0.2, 0.5]), self.random.choice([0.1, 0.4])
 
     def chance(self, share: float) -> bool:

@@ -27,7 +27,7 @@ from tests.interop.deployment import Mixed
 from tests.ranger.jars import HERE, ranger_jars
 
 SUPERUSER = getpass.getuser()
-# Each lacks one access on one level, so the matrix shows which of them an operation asks for.
+# Each of these users lacks one access on one level, so the matrix shows which accesses an operation asks for.
 LACKING = {f"no-{access.replace('_', '-')}-{level}": (access, level) for level in LEVELS for access in ACCESSES}
 OTHERS = ["volume-owner", "bucket-owner", "administrator", "in-role", "below-dir", "tagged", "in-zone"]
 USERS = [*LACKING, *OTHERS]
@@ -36,7 +36,7 @@ SITE = SETTINGS | {
     "ozone.administrators": "administrator",
     "hadoop.user.group.static.mapping.overrides": ";".join(f"{user}={'analysts' if user == 'in-role' else 'users'}" for user in USERS),
 }
-# Ozone has its own Hadoop, logging and JSON.
+# Only these of Ranger's jars are added, because Ozone has its own Hadoop, logging and JSON libraries.
 PLUGIN_JARS = re.compile(r"ranger-|ugsync|gethostname|jersey-bundle|jackson-jaxrs|jackson-module-jaxb|hppc|jna|commons-collections-3|nimbus")
 
 
@@ -65,7 +65,7 @@ def publish(admin: RangerAdmin) -> None:
 
 
 class WithRanger(Mixed):
-    """Only OMs are Java's, and S3 gateways if asked."""
+    """A cluster in which Java runs only the OMs, and on request the S3 gateways."""
 
     def __init__(self, clusters: Clusters, admin: RangerAdmin, oms: int = 1) -> None:
         super().__init__(clusters.binary, clusters.root, SITE, oms=oms)
@@ -172,7 +172,7 @@ def s3_outcomes(address: str, user: str, bucket: str, *, denies_with_500: bool) 
 
 
 def outcome_of(status: int, body: bytes, *, denies_with_500: bool) -> str:
-    """A batch has its errors in the body."""
+    """The outcome of an S3 request. A status of 200 can be a denial too, because a batch has its errors in the body."""
     is_denied = status == 403 or status == 500 and denies_with_500 or status == 200 and b"<Error>" in body
     return "PERMISSION_DENIED" if is_denied else str(status)
 
@@ -216,7 +216,7 @@ def test_one_java_om_of_a_group_is_swapped_while_ranger_admin_is_down(clusters, 
     assert not (found := differences(java, cluster.matrix("ours", users))), "\n".join(found)
     cluster.down("om3")
     own_record = next(it for it in records() if it["resource"] == "data-ours-in-zone/bucket-0/dir/get" and it["reqUser"] == "in-zone")
-    # Java's record also says whether the tag is on the key or above it.
+    # Only the types of the tags are compared, because Java's record also says whether a tag is on the key or above it.
     for record in (java_record, own_record):
         record["tags"] = [json.loads(tag)["type"] for tag in record["tags"]]
     varying = {"id", "evtTime", "seq_num", "resource", "reqData", "agentHost"}

@@ -107,7 +107,7 @@ def test_https_trusts_only_the_trust_store(clusters):
 
     def trust(pem: str) -> None:
         stores = {"xasecure.policymgr.clientssl.truststore": f"{pem}.jks", "xasecure.policymgr.clientssl.truststore.password": "changeit"}
-        # As in Ranger's template.
+        # Ranger's template sets these too, although they are not used here.
         unused = {"xasecure.policymgr.clientssl.keystore": "client.jks", "xasecure.policymgr.clientssl.keystore.password": "none"}
         write_site(guarded.cluster.root / "conf" / "om1", stores | unused, "ranger-policymgr-ssl.xml")
 

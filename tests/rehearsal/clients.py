@@ -20,7 +20,7 @@ NAMESERVICE = "prod"
 
 
 class S3Client(traffic.S3Client):
-    """Its names are paths in Ozone."""
+    """An S3 client whose object names are paths in Ozone."""
 
     def __init__(self, site: Site) -> None:
         self.site = site
@@ -64,7 +64,7 @@ class Jvm:
 
 
 def java_sleeps(root: pathlib.Path) -> list[tuple[float, float]]:
-    """When Ozone's Java client slept to close a connection. Its clock is that of `time.monotonic`."""
+    """The intervals in which Ozone's Java client slept to close a connection, in the time of `time.monotonic`."""
     text = path.read_text(errors="replace") if (path := root / "jvm.log").exists() else ""
     return [(int(began) / 1e9, int(ended) / 1e9) for began, ended in re.findall(r"closing a connection from (\d+) to (\d+) ns", text)]
 

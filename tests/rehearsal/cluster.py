@@ -22,10 +22,10 @@ from tests.harness.traffic import LoadBalancer
 STORAGE = [f"m{number}" for number in range(1, 6)]
 S3_GATEWAYS, HDFS_GATEWAYS, NBD = ["s3g6", "s3g7"], ["hdfs6", "hdfs7"], "nbd"
 USER = "alice"
-# Every interface reaches the first; only S3 the second.
+# Every interface reaches the bucket `FILES`, and only S3 reaches `OBJECTS`.
 FILES, OBJECTS = "/s3v/files", "/s3v/objects"
 DISK_SIZE, BLOCK_BYTES = 32 << 20, 4 << 20
-# The images are sparse. Earlier releases reserve 5 GB for each open container.
+# The images are sparse. They are this large because earlier releases reserve 5 GB for each open container.
 MACHINE_DISK_BYTES = 128 << 30
 PREFIXES = SERVICES | {"hdfs": "ozonide.hdfs", NBD: "ozonide.nbd"}
 SETTINGS: dict[str, object] = {
@@ -34,11 +34,11 @@ SETTINGS: dict[str, object] = {
     "hadoop.security.authentication": "kerberos",
     "ozone.security.http.kerberos.enabled": "true",
     **{f"hadoop.proxyuser.{gateway}.{key}": value for gateway in ("hdfs", NBD) for key, value in (("hosts", "*"), ("users", USER))},
-    # What takes hours or terabytes by default has to happen many times.
+    # These settings make events happen many times that take hours or terabytes by default.
     "ozone.scm.block.size": f"{BLOCK_BYTES}B",
     "ozonide.om.archive.log.size": "2MB",
     "ozonide.om.conversion.grace.period": "2m",
-    # SCM restarts or fails over every few minutes, and would hardly ever delete a block or replicate a container.
+    # SCM restarts or fails over every few minutes here, so with the default wait it would hardly ever delete a block or replicate a container.
     "hdds.scm.wait.time.after.safemode.exit": "1m",
 }
 
@@ -102,7 +102,7 @@ class Site(Deployed):
         return [name for name in self.programs if machine_of(name) in machines]
 
     def start(self) -> None:
-        """Also creates the user's buckets and disk, with the first program's own commands."""
+        """Starts the cluster, and creates the user's buckets and disk with the commands of the first program."""
         self.binary = str(self.programs[NBD])
         self.configure_all(archives.new_key(self.root))
         self.begin(self.DATANODES)

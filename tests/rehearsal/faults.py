@@ -16,12 +16,12 @@ from tests.rehearsal.workloads import Load
 HOLD_SECONDS_MIN, HOLD_SECONDS_MAX = 5, 60
 # The Java client's own timeouts at a silent machine.
 JAVA_BLOCK_READ_SECONDS, JAVA_WRITE_SECONDS, JAVA_OM_SECONDS = 30, 300, 900
-# Before it decodes an erasure-coded block, it asks a dead datanode three times (ozone.client.read.max.retries), a second apart.
+# Before the Java client decodes an erasure-coded block, it tries a dead datanode three times (ozone.client.read.max.retries), a second apart.
 JAVA_RETRIES_SECONDS = 2
 
 
 def one_away(site: Site, daemons: list[str], is_silent: bool = False, is_converting: bool = False) -> Callable[[Request], float]:
-    """Once conversions run, any key may be erasure-coded."""
+    """The delay that a request may suffer while these daemons are away. `is_converting` means that any key may be erasure-coded."""
 
     def delay(request: Request) -> float:
         is_read = request.operation == READ
@@ -40,12 +40,12 @@ def one_away(site: Site, daemons: list[str], is_silent: bool = False, is_convert
 
 
 def waiting(*interfaces: str) -> Callable[[Request], float | None]:
-    """These interfaces may wait for the end of the event, and the others not at all."""
+    """The delay of an event for whose end these interfaces may wait, while the others must not be delayed at all."""
     return lambda request: None if request.interface in interfaces else 0
 
 
 def hdfs_failover(request: Request) -> float:
-    """The manual has no time for it. Hadoop's client pauses for seconds before it retries a block."""
+    """The delay of a failover between HDFS gateways, for which the manual gives no time. Hadoop's client pauses for seconds before a retry."""
     return latency.RECOVERY_SECONDS if request.interface == HDFS else 0
 
 
@@ -117,7 +117,7 @@ class Faults:
 
     @contextlib.contextmanager
     def gateway_crash(self) -> Iterator[None]:
-        """Only the S3 requests fail that reach the gateway before the load balancer has noticed."""
+        """Crashes a machine's gateways. Only those S3 requests may fail that reach the gateway before the load balancer has noticed."""
         machine = machine_of(self.random.choice(S3_GATEWAYS))
         s3, hdfs = self.site.daemons_on(machine)
         with self.timeline.event("gateway crash", hdfs, hdfs_failover), contextlib.ExitStack() as stack:
@@ -130,7 +130,7 @@ class Faults:
 
     @contextlib.contextmanager
     def nbd_crash(self) -> Iterator[None]:
-        """The guest waits, and keeps its unflushed writes."""
+        """Crashes the NBD server. The guest waits, and keeps its unflushed writes."""
         with self.timeline.event("crash", NBD, waiting(BLOCK)):
             self.site.crash(NBD)
             yield
@@ -139,7 +139,7 @@ class Faults:
 
     @contextlib.contextmanager
     def hypervisor_reboot(self) -> Iterator[None]:
-        """The guest, its NBD server and the journal are gone, and only flushed writes must be left."""
+        """Removes the guest, its NBD server and the journal. Only the flushed writes have to survive."""
         with self.timeline.event("reboot", "the hypervisor", waiting(BLOCK), (BLOCK,)):
             self.site.crash(NBD)
             self.load.disk.guest.process.kill()

@@ -13,7 +13,7 @@ from tests.rehearsal.workloads import EVERY_INTERFACE, Load, Worker
 
 
 class Feature(Worker):
-    # Each of these must have been counted.
+    # The names of the counters that must not stay at zero, since they prove that the feature has worked.
     PROOFS: tuple[str, ...] = ()
 
     def __init__(self, load: Load) -> None:
@@ -21,7 +21,7 @@ class Feature(Worker):
         self.counts = dict.fromkeys(self.PROOFS, 0)
 
     def command(self, *words: object, accepts: Callable[[str], bool] = lambda _: False) -> str:
-        """`accepts` may excuse an exit code by the output."""
+        """Runs an `ozone` command. A failure is tolerated if `accepts` returns true for its output."""
         with self.timeline.request(ADMIN, "run", " ".join(map(str, words))):
             done = self.site.admin.attempt(*words)
             if done.returncode and not accepts(done.stdout):
@@ -122,7 +122,9 @@ class Conversions(Feature):
 
 
 class Closings(Feature):
-    """This load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
+    """Closes containers by command, because this load would take hours to fill one.
+
+    Only closed containers are replicated and lose their deleted blocks."""
 
     PROOFS = ("containers closed",)
     PAUSE_SECONDS = 60

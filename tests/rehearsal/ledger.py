@@ -26,13 +26,13 @@ class Version:
     acknowledged: float = math.inf
 
     def content(self) -> bytes | None:
-        """It names its origin, and is a prefix of every longer version with the same number."""
+        """The bytes of the version. They begin with its name and number, and are a prefix of every longer version with the same number."""
         label = f"{self.name} version {self.number}\n".encode()
         return None if self.size is None else (label + hashlib.shake_128(label).digest(self.size))[: self.size]
 
 
 class Ledger:
-    """Each name has one writer."""
+    """The versions of each name. A name has only one writer."""
 
     def __init__(self, timeline: Timeline) -> None:
         self.timeline = timeline
@@ -48,7 +48,7 @@ class Ledger:
         version.acknowledged = time.monotonic()
 
     def permitted(self, name: str, began: float, ended: float) -> list[Version]:
-        """The versions that a read in this interval may see, newest first. The last one was durable before it."""
+        """The versions that a read in this interval may see, newest first. The last of them was durable before the read began."""
         found: list[Version] = []
         for version in reversed(self.versions[name]):
             if version.acknowledged <= began and self.timeline.is_durable(version.acknowledged):
@@ -66,7 +66,7 @@ class Ledger:
             self.reject(data, permitted, source)
 
     def check_sectors(self, name: str, data: bytes, began: float, ended: float) -> None:
-        """A write to a disk is atomic only for each sector."""
+        """Checks a read of a disk sector by sector, because a write to a disk is atomic only for each sector."""
         permitted = self.permitted(name, began, ended)
         contents = [version.content() or bytes(len(data)) for version in permitted]
         if not all(any(data[at : at + SECTOR] == it[at : at + SECTOR] for it in contents) for at in range(0, len(data), SECTOR)):

@@ -43,7 +43,7 @@ class Operator:
         with self.timeline.event(step, name, delay, (HDFS,) if breaks_files else ()):
             with site.balancer.drained(name) if name in S3_GATEWAYS else contextlib.nullcontext():
                 site.down(name)
-                # Clients must be served without it, not just wait for its return.
+                # Clients must make progress while the daemon is down, not just wait for its return.
                 self.load.await_progress()
                 site.programs[name] = program
                 site.up(name)
@@ -54,7 +54,7 @@ class Operator:
             time.sleep(HEARTBEAT_SECONDS if name in site.datanodes and program != self.new else 0)
 
     def roll(self, step: str, program: pathlib.Path) -> None:
-        """The NBD server has to wait for the finalization."""
+        """Restarts the daemons with `program`, except the NBD server, which has to wait for the finalization."""
         order = [name for name in self.site.programs if name != NBD]
         self.await_health()
         for name in order if program == self.new else reversed(order):

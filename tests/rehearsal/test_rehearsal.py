@@ -23,7 +23,7 @@ from tests.rehearsal.workloads import Load
 
 pytestmark = pytest.mark.hosts
 
-# Long enough for deletions to reach the datanodes after the hold.
+# This is long enough for deletions to reach the datanodes after the hold.
 AFTERMATH_SECONDS = 180
 
 

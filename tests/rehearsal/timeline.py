@@ -51,11 +51,11 @@ class Timeline:
         self.events: list[Event] = []
         self.requests: list[Request] = []
         self.violations: dict[str, list[str]] = collections.defaultdict(list)
-        # From the loss of all OMs until the start of the rebuilt one.
+        # The interval from the loss of all OMs until the start of the rebuilt one.
         self.loss = (math.inf, math.inf)
 
     def clock(self, moment: float) -> str:
-        """As in the daemons' logs."""
+        """Formats a moment as the daemons' logs do."""
         return time.strftime("%T", time.gmtime(time.time() - time.monotonic() + moment))
 
     def say(self, text: str) -> None:
@@ -70,7 +70,7 @@ class Timeline:
 
     @contextlib.contextmanager
     def event(self, kind: str, target: str, delay: Callable[[Request], float | None], may_fail: tuple[str, ...] = ()) -> Iterator[None]:
-        """Requests through the interfaces `may_fail` may fail meanwhile."""
+        """Records the block as an event, during which requests through the interfaces in `may_fail` may fail."""
         self.say(f"{kind}: {target}")
         self.events.append(event := Event(kind, target, delay, may_fail, time.monotonic()))
         yield
@@ -107,7 +107,9 @@ class Timeline:
         return max(RECOVERY_SECONDS, max(stalled, default=0))
 
     def judge(self, java_sleeps: list[tuple[float, float]]) -> None:
-        """The manual has no times for commands. Before the first event, the clients are still starting."""
+        """Reports each error and stall that no event explains.
+
+        Commands have no time limit, because the manual gives none. Nor do requests before the first event, when the clients are still starting."""
         aftermaths = [(event, self.java_aftermath(event)) for event in self.events]
         for it in sorted(self.requests, key=lambda it: it.began - it.ended):
             events = [event for event, seconds in aftermaths if event.overlaps(it, seconds if it.interface == JAVA else RECOVERY_SECONDS)]

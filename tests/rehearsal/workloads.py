@@ -30,7 +30,7 @@ class Worker(threading.Thread):
         self.hadoop = {interface: HadoopClient(load.jvm, interface) for interface in (JAVA, HDFS)}
         self.clients: dict[str, Client] = {S3: S3Client(load.site), **self.hadoop}
         self.busy = threading.Lock()
-        # Steps without a failure.
+        # The number of steps that have ended without a failure.
         self.steps = 0
 
     def step(self) -> None:
@@ -47,7 +47,7 @@ class Worker(threading.Thread):
                         self.step()
                         self.steps += 1
                 except RuntimeError:
-                    # The timeline has the failed request.
+                    # The failed request is already recorded in the timeline, which judges it.
                     continue
                 except Exception:
                     if not self.load.stopped.is_set():
@@ -66,7 +66,7 @@ class Worker(threading.Thread):
         return data
 
     def write(self, interface: str, name: str, size: int | None) -> Version:
-        """`None` deletes. Only S3 promises that a write is atomic."""
+        """Writes `size` bytes, or deletes the name if that is `None`. Only S3 promises that a write is atomic."""
         with self.ledger.writing(name, size, None if interface == S3 else 0) as version:
             data, client = version.content(), self.clients[interface]
             with self.timeline.request(interface, WRITE, name, size or 0):
@@ -91,7 +91,7 @@ class Objects(Worker):
 
     def step(self) -> None:
         name, size = self.random.choice(self.hot), self.random.choice(self.SIZES) if self.random.randrange(self.LARGE_ONE_IN) else self.LARGE
-        # The last chance to notice that it was lost.
+        # This is the last chance to notice that the old object was lost.
         exists = self.read(self.interface, name) is not None
         self.write(self.interface, name, None if exists and self.random.random() < 0.2 else size)
         self.read(self.random.choice(self.readers), self.random.choice([name, self.random.choice(self.hot + self.cold)]))
@@ -224,7 +224,7 @@ class Load:
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
-        """Steps that have begun go on."""
+        """Keeps the workers from beginning new steps. Steps that have already begun go on."""
         self.is_paused = True
         yield
         self.is_paused = False

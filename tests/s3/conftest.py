@@ -27,7 +27,7 @@ def cluster(request: pytest.FixtureRequest, module_clusters: Clusters, started: 
 
 @pytest.fixture
 def s3(cluster: S3Cluster) -> Client:
-    """Signs as alice."""
+    """An S3 client that signs as alice."""
     return cluster.client()
 
 
@@ -43,7 +43,7 @@ def bob(cluster: S3Cluster) -> Client:
 
 @pytest.fixture
 def layout() -> str | None:
-    """That of `bucket`. Without one, the gateway creates the bucket."""
+    """The layout of the fixture `bucket`. With `None`, the gateway creates the bucket."""
     return None
 
 
@@ -78,6 +78,6 @@ def user_key(cluster: S3Cluster, user: str) -> Credentials:
 
 @pytest.fixture
 def directory() -> Iterator[pathlib.Path]:
-    """Unlike `tmp_path`, it is removed after the test."""
+    """A temporary directory that, unlike `tmp_path`, is removed after the test."""
     with tempfile.TemporaryDirectory(prefix="ozonide-s3-") as name:
         yield pathlib.Path(name)

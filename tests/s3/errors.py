@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 
 
 def code_and_status(call: Callable[..., object], *arguments: Any, **named: Any) -> tuple[str | None, int | None]:
-    """Those of the error; both are None if the call succeeds."""
+    """The error code and the HTTP status with which a call fails. Both are None if it succeeds."""
     try:
         call(*arguments, **named)
     except ClientError as error:

@@ -17,7 +17,7 @@ from tests.harness import tls
 from tests.harness.cluster import LocalWithGateways
 from tests.harness.ports import HOST, free_ports
 
-# boto3 generates its classes at run time.
+# A client has no static type, because boto3 generates its classes at run time.
 Client = Any
 Credentials = dict[str, str]
 Request = dict[str, Any]
@@ -99,14 +99,14 @@ class S3Cluster(LocalWithGateways):
         return self.secrets[user]
 
     def client(self, user: str = "alice", secret: str = "", service: str = "s3", https: bool = False, **options: Any) -> Client:
-        """It retries once. `options` are those of botocore's `Config`."""
+        """A boto3 client that retries once. `options` are those of botocore's `Config`."""
         secret = secret or (self.secret(user) if self.has_access_control else "any")
         place = {"endpoint_url": self.https_endpoint, "verify": str(self.certificate)} if https else {"endpoint_url": self.endpoint}
         config = Config(retries={"max_attempts": 1}, **options)
         return boto3.client(service, "us-east-1", aws_access_key_id=user, aws_secret_access_key=secret, config=config, **place)
 
     def client_of(self, credentials: Credentials | None, service: str = "s3") -> Client:
-        """It never retries. Without credentials, it is anonymous."""
+        """A boto3 client that never retries. Without credentials, it is anonymous."""
         keys = [(credentials or {}).get(name) for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")]
         config = Config(retries={"total_max_attempts": 1}, signature_version=None if credentials else UNSIGNED)
         return boto3.client(service, "us-east-1", None, False, None, self.endpoint, *keys, config=config)
@@ -128,14 +128,14 @@ class Bucket(str):
         return f"arn:aws:s3:::{self}"
 
     def sibling(self, suffix: str) -> "Bucket":
-        """Another name; it creates nothing."""
+        """The name of another bucket, with this suffix. That bucket is not created."""
         return Bucket(self + suffix, self.cluster, self.s3)
 
     def ofs(self, path: str = "") -> str:
         return f"ofs://{self.cluster.om}/s3v/{self}/{path}"
 
     def put(self, *keys: str) -> None:
-        """The data of each object is its key."""
+        """Puts an object for each key, whose data are the key itself."""
         for key in keys:
             self.s3.put_object(Bucket=self, Key=key, Body=key.encode())
 
@@ -158,7 +158,7 @@ class Bucket(str):
         self.s3.put_bucket_versioning(Bucket=self, VersioningConfiguration={"Status": status})
 
     def begin_upload(self, key: str, **more: Any) -> Request:
-        """Returns what names the multipart upload in later requests."""
+        """Begins a multipart upload, and returns the arguments that name it in later requests."""
         return {"Bucket": self, "Key": key, "UploadId": self.s3.create_multipart_upload(Bucket=self, Key=key, **more)["UploadId"]}
 
     def upload(self, key: str, parts: dict[int, bytes], begin: dict[str, str] | None = None, each: dict[str, str] | None = None) -> Any:

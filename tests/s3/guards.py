@@ -13,7 +13,7 @@ ADMIN = {"AccessKeyId": "admin", "SecretAccessKey": "secret-of-admin"}
 VARIABLES = {"OZONIDE_ACCESS_KEY": ADMIN["AccessKeyId"], "OZONIDE_SECRET_KEY": ADMIN["SecretAccessKey"]}
 SINGLE_ACCOUNT = VARIABLES | {"OZONIDE_SINGLE_ACCOUNT": "true"}
 KEY_FILE = "ozonide.security.key.file"
-# The manual promises a second, for the guards and for the settings of a bucket.
+# The manual promises that a gateway follows a change of the guards, or of a bucket's settings, within a second.
 FOLLOW_SECONDS = 1.1
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from tests.s3.errors import error_of
 from tests.s3.gateway import Bucket, Credentials, S3Cluster, exported, policy, unique
 
-# The manual promises 10 s.
+# The manual promises that a revocation takes effect within 10 s.
 REVOCATION_TIMEOUT_SECONDS = 20
 
 
@@ -36,7 +36,7 @@ def add_iam_administrator(cluster: S3Cluster) -> Credentials:
 
 
 def add_role(cluster: S3Cluster, trust: str, *statements: object) -> tuple[str, str]:
-    """Returns its name and its ARN."""
+    """Creates a role, and returns its name and its ARN."""
     name = unique("role")
     arn = cluster.ozone("admin", "role", "add", name, "--trust", "-", given=trust).strip()
     if statements:
@@ -56,7 +56,7 @@ def add_bucket(cluster: S3Cluster, owner: Credentials, *keys: str) -> Bucket:
 
 
 def assert_revoked(cluster: S3Cluster, *credentials: Credentials) -> None:
-    """IAM and STS reject them at once, and S3 when its cache ends."""
+    """Asserts that IAM and STS reject the credentials at once, and that S3 does when its cache expires."""
     deadline = time.monotonic() + REVOCATION_TIMEOUT_SECONDS
     for one in credentials:
         assert error_of(cluster.client_of(one, "sts").get_caller_identity) in ("InvalidAccessKeyId", "SignatureDoesNotMatch")

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | AUDIT_LOG | HTTPS | {"ozone
 
 @pytest.fixture
 def bucket(bucket: Bucket, bob: Client) -> Bucket:
-    """Policies may name bob, so he must exist."""
+    """A bucket with one object. It depends on `bob`, because a policy can name him only if he exists."""
     bucket.s3.put_object(Bucket=bucket, Key="team/a", Body=b"1", Tagging="kind=open")
     return bucket
 
@@ -184,7 +184,7 @@ def test_an_administrator_gives_keys_and_policies_by_command(cluster: S3Cluster,
         cluster.ozone("admin", "policy", "set", user, "reads", policy.name)
     assert f"{user}\treads" in cluster.ozone("admin", "user", "list").splitlines()
     assert json.loads(cluster.ozone("admin", "policy", "show", user, "reads"))["Statement"]["Resource"] == "*"
-    # Gateways keep what they know for 10 seconds.
+    # The request is retried, because gateways cache a user's policies for 10 seconds.
     end = time.monotonic() + 15
     while True:
         try:

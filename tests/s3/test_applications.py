@@ -62,7 +62,7 @@ def tool(environment: dict[str, str], directory: pathlib.Path) -> Tool:
 
 @pytest.fixture
 def registry(cluster: S3Cluster, bucket: Bucket, environment: dict[str, str], directory: pathlib.Path) -> Iterator[Callable[..., Any]]:
-    """Sends a request to a running Docker registry."""
+    """Runs a Docker registry, and yields a function that sends requests to it."""
     address, log = f"{HOST}:{free_ports(1)}", directory / "registry.log"
     s3 = {"accesskey": "alice", "secretkey": cluster.secret("alice"), "region": "us-east-1", "regionendpoint": cluster.endpoint, "bucket": bucket}
     storage = {"s3": s3 | {"secure": False, "chunksize": 5 << 20}, "delete": {"enabled": True}}
@@ -82,7 +82,7 @@ def registry(cluster: S3Cluster, bucket: Bucket, environment: dict[str, str], di
 
 
 def test_opentofu_keeps_and_locks_its_state(cluster: S3Cluster, s3: Client, bucket: Bucket, layout: str, tool: Tool, directory: pathlib.Path) -> None:
-    # A name in a bucket with directories has no colon.
+    # A name in a bucket with directories cannot have a colon.
     workspaces = "env:" if layout == OBS else "workspaces"
     (directory / "main.tf").write_text(BACKEND % (bucket, workspaces, cluster.endpoint))
     tool("tofu", "init")
@@ -119,7 +119,7 @@ def test_a_docker_registry_collects_a_deleted_image(bucket: Bucket, tool: Tool, 
     assert json.load(registry("GET", "app/tags/list"))["tags"] == ["kept"]
     tool("docker-registry", "garbage-collect", "registry.yml")
     assert [key for key in bucket.keys() if "_uploads" in key or key.endswith("/")] == []
-    # The layer, and the configuration and manifest of one image.
+    # The remaining blobs are the layer, and the configuration and the manifest of one image.
     assert len(bucket.keys(Prefix="docker/registry/v2/blobs/")) == 3
     assert json.load(registry("GET", "app/manifests/kept"))["layers"] == [layer]
     assert registry("GET", f"app/blobs/{layer['digest']}").read() == data
@@ -132,7 +132,7 @@ def test_rclone_sync_follows_a_folder_that_becomes_a_file(
     files, place = directory / "files", f"o:{bucket}"
 
     def sync(*expected: str) -> None:
-        # In a tree, the old name has to go before the new one can be written.
+        # In a bucket with directories, the old name has to be deleted before the new one can be written.
         order = ["--delete-before"] if layout != OBS else []
         tool("rclone", "--config", "cfg", "sync", *order, "files", f"{place}/from")
         assert bucket.keys() == [f"from/{name}" for name in expected]

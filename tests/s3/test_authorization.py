@@ -13,7 +13,7 @@ pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | MASTER_KEYS)
 
 @pytest.fixture
 def bucket(locked: Bucket, bob: Client) -> Bucket:
-    """Policies may name bob, so he must exist."""
+    """A bucket with Object Lock and one object. It depends on `bob`, because a policy can name him only if he exists."""
     locked.s3.put_object(Bucket=locked, Key="k", Body=b"1")
     return locked
 

@@ -9,7 +9,7 @@ from tests.s3.principals import add_bucket, add_role, add_user, allow, assume, d
 pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | HTTPS)
 
 ALL = "arn:aws:s3:::*"
-# Each with whether it allows a write.
+# The statements of each policy, and whether it allows a write.
 BROUGHT = {
     "AmazonS3ReadOnlyAccess": ([allow(["s3:Get*", "s3:List*", "s3:Describe*", "s3-object-lambda:Get*", "s3-object-lambda:List*"])], False),
     "AmazonS3FullAccess": ([allow(["s3:*", "s3-object-lambda:*"])], True),
@@ -20,7 +20,7 @@ BROUGHT = {
 
 
 def set_policy(cluster: S3Cluster, user: str, *statements: object) -> str:
-    """Returns the warnings."""
+    """Sets the user's policy, and returns the command's warnings."""
     done = cluster.attempt("admin", "policy", "set", user, "brought", "-", given=policy(*statements))
     assert done.returncode == 0, done.stderr
     return done.stderr

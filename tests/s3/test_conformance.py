@@ -36,7 +36,7 @@ def bucket(bucket: Bucket) -> Bucket:
 
 @pytest.fixture
 def lockable(bucket: Bucket) -> Bucket:
-    """Object Lock is enabled after the bucket has got its object."""
+    """A bucket on which Object Lock was enabled after it got its object."""
     bucket.set_versioning()
     bucket.s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     return bucket

@@ -56,7 +56,7 @@ class Row(NamedTuple):
     name: str
     places: list[str]
     callers: list[str]
-    # Empty unless they can be listed.
+    # The values that the key can have, or none if they cannot be listed.
     values: list[str]
     is_variable: bool
 
@@ -75,10 +75,10 @@ PRINCIPALS, KEYS = rows("Principals"), rows("Condition keys")
 
 @dataclasses.dataclass(frozen=True)
 class Request:
-    """To S3, or for a trust policy to STS, which takes only `headers`, `fields` and `is_temporary`."""
+    """A request to S3 or, for a trust policy, to STS. A request to STS uses only `headers`, `fields` and `is_temporary`."""
 
     method: str = "GET"
-    # It follows the name of the bucket.
+    # The part of the path that follows the name of the bucket.
     path: str = "/k"
     headers: dict[str, str] = dataclasses.field(default_factory=dict)
     body: str = ""
@@ -89,12 +89,12 @@ class Request:
 
 
 class Probe(NamedTuple):
-    """The request has a value that satisfies the operator, and not its opposite."""
+    """A request and a value, such that a condition with the value holds for `operator`, and does not hold for the opposite operator."""
 
     value: str
     request: Request = Request()
     operator: str = "StringEquals"
-    # If the row has a `*`.
+    # The text that replaces the `*` in the row's name, if it has one.
     suffix: str = ""
 
 
@@ -209,7 +209,7 @@ def header_probes(world: World, row: Row) -> list[Probe]:
     lock = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": FUTURE}
     kms, name = {"x-amz-server-side-encryption": "aws:kms"}, row.name.removeprefix("s3:")
     ownership = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>"
-    # The value, unless the row lists them; the rest of the request; and the rest of the header's name.
+    # Each entry has the value, unless the row lists the values; the rest of the request; and optionally the rest of the header's name.
     value, request, *suffix = {
         "acl": ("", put()),
         "bucket-object-lock-enabled": ("false", put()),
@@ -306,7 +306,7 @@ def test_a_deny_on_a_condition_key_stops_the_requests_with_its_value_and_no_othe
     for place, caller in row.combinations():
         for probe in probes(world, row, caller):
             for key in spellings(world, row, probe.suffix):
-                # A copy also reads its source, without these headers.
+                # The Deny of a copy is limited to the write, because a copy also reads its source, without these headers.
                 action = {"Action": "s3:PutObject"} if "x-amz-copy-source" in probe.request.headers else {}
                 variants = [action | {"Condition": {it: {key: probe.value}}} for it in (probe.operator, OPPOSITES[probe.operator])]
                 found = world.verdicts(place, functools.partial(world.send, place, caller, probe.request), *variants)
@@ -318,7 +318,7 @@ def test_a_deny_on_a_condition_key_stops_the_requests_with_its_value_and_no_othe
 def test_a_deny_with_a_variable_gets_its_value(world: World, row: Row) -> None:
     for place, caller in row.combinations():
         probe = probes(world, row, caller)[0]
-        # The test cannot know the other values, but the default shows whether there is one.
+        # The test knows the variable's value only for `StringEquals`. For other operators, the default shows whether it has a value at all.
         variable = f"${{{spellings(world, row, probe.suffix)[0]}, 'absent'}}"
         is_known = probe.operator == "StringEquals"
         request = dataclasses.replace(probe.request, headers=probe.request.headers | {"User-Agent": probe.value if is_known else "absent"})

@@ -112,7 +112,7 @@ def test_what_is_written_into_a_directory_meanwhile_stays(cluster: S3Cluster, bu
                 other.put_object(Bucket=bucket, Key=f"d{n:02}/new", Body=b"x")
                 written.append(f"d{n:02}/new")
             except ClientError:
-                # Its directory was deleted while it was still empty.
+                # The object's directory was deleted while it was still empty.
                 continue
 
     writer = threading.Thread(target=write)
@@ -144,7 +144,7 @@ def test_a_bucket_can_be_deleted_after_all_listed_objects(s3: Client, bucket: Bu
 
 
 def stored(bucket: Bucket) -> list[str]:
-    """What the file system sees."""
+    """The entries of the bucket, as the file system lists them."""
     lines = bucket.cluster.ozone("fs", "-ls", "-R", bucket.ofs()).splitlines()
     return [line.split(f"/{bucket}/")[1] for line in lines]
 

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.s3_cluster(MASTER_KEYS)
 PART = 5 * MB
 SEGMENT = 64 << 10
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "a" * 32}
-# What creates an object, and what each later request needs.
+# For each mode, the parameters that create an object, and those that each later request needs.
 MODES = {
     "sse-s3": ({"ServerSideEncryption": "AES256"}, {}),
     "sse-kms": ({"ServerSideEncryption": "aws:kms"}, {}),
@@ -29,7 +29,7 @@ MODES = {
 
 @contextlib.contextmanager
 def gateway_with_other_master_keys(cluster: S3Cluster) -> Iterator[Client]:
-    """A client of a second gateway on the same cluster, whose key `first` is another one."""
+    """A client of a second gateway on the same cluster, which has a different master key under the name `first`."""
     address = f"{HOST}:{free_ports(1)}"
     settings = {"ozone.s3g.http-address": address, "ozone.s3g.webadmin.http.enabled": "false"}
     settings |= dict.fromkeys(MASTER_KEYS, str(write_keys(cluster.root / "other.keys", "first")))

@@ -42,10 +42,10 @@ POLICIES = {
         allow(["s3:Get*", "s3:List*"], f"{ARN}v*/*"),
     ),
 }
-# Each with their policies. The last one has left.
+# The policies of each user. The last user has left.
 USERS = {"ann": "readwrite", "ben": "readonly", "cem": "writeonly", "dora": "diagnostics", "emil": "consoleAdmin", "finn": "readwrite"}
 GROUPS = {"staff": ("team homes", "cem dora"), "contractors": ("no-pay", "ann ben")}
-# Each with its parent and its policy.
+# The parent and the policy of each service account.
 ACCOUNTS = {
     "ann-backup": ("ann", policy(allow(["s3:GetObject", "s3:ListBucket"], [f"{ARN}data/*", f"{ARN}pay/*"]))),
     "dora-job": ("dora", None),
@@ -104,7 +104,7 @@ class Request:
 
     @property
     def object(self) -> dict[str, str]:
-        """It exists, and no request changes it."""
+        """An object that exists, and that no request changes."""
         return {"Bucket": self.bucket, "Key": f"{self.folder}file"}
 
     @property
@@ -153,9 +153,9 @@ OPERATIONS: dict[str, Callable[[Client, Request, Store], Any]] = {
     "delete bucket": lambda s3, it, _: s3.delete_bucket(Bucket=it.bucket),
 }
 DENIALS = ("AccessDenied", "403", "InvalidAccessKeyId")
-# These errors follow the authorization.
+# These errors come after the authorization, so they show that the request was permitted.
 PERMITTED = ("NoSuchKey", "NoSuchBucketPolicy", "BucketNotEmpty")
-# For an operation and its verdict here: what the conversion must have printed if MinIO's verdict is the other.
+# For an operation and Ozonide's verdict on it, the text that the conversion must have printed if MinIO's verdict is the opposite.
 EXCUSES = {
     ("get missing", True): "missing objects: ",
     ("put with tags", False): "also need s3:PutObjectTagging",
@@ -205,7 +205,7 @@ def fill(store: Store, mc: Callable[..., str], directory: pathlib.Path) -> None:
 
 @pytest.fixture
 def programs(directory: pathlib.Path) -> Iterator[list[pathlib.Path]]:
-    """MinIO and its client, which get no way out of this machine."""
+    """MinIO and its client. They run in a private network namespace, so that they cannot reach anything outside this machine."""
     found = [pathlib.Path(install_program(*names)) for names in (("minio", "minio-server"), ("mc", "minio-client"))]
     with private_namespaces(directory):
         yield found
@@ -231,7 +231,7 @@ def start_minio(cluster: Cluster) -> Store:
 
 
 def start_both(programs: list[pathlib.Path], clusters: Clusters) -> tuple[Store, S3Cluster, pathlib.Path, Callable[..., str]]:
-    """Also returns a directory, and what runs a command there with the variables of the manual."""
+    """Starts MinIO and Ozonide. Also returns a directory, and a function that runs a command there with the variables of the manual."""
     work, cluster = clusters.directory("work"), clusters.add(S3Cluster(clusters.binary, clusters.directory("ozonide"), MASTER_KEYS))
     old = start_minio(clusters.add(Cluster(programs[0], clusters.directory("minio"), {})))
     with pytest.MonkeyPatch.context() as patch:

@@ -21,7 +21,7 @@ SETTING = "ozonide.s3.access.control"
 
 @pytest.fixture
 def own(clusters: Clusters) -> S3Cluster:
-    """It is not started yet."""
+    """A cluster for this test alone, which is not started yet."""
     return clusters.add(S3Cluster(clusters.binary, clusters.directory(unique("own")), {}, "--datanodes", "1"))
 
 
@@ -34,7 +34,7 @@ def problems(cluster: S3Cluster) -> str:
 
 
 def add_gateway(cluster: S3Cluster, name: str, settings: dict[str, str]) -> str:
-    """Returns its address."""
+    """Starts a further S3 gateway, and returns its address."""
     address, site = f"{HOST}:{free_ports(1)}", read_site(cluster.conf)
     site.pop(SETTING, None)
     own = {"ozone.s3g.http-address": address, "ozone.s3g.http-bind-host": HOST, "ozone.s3g.webadmin.http.enabled": "false"}

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | ENCRYPTED_SECRETS | ACLS | 
 
 
 def run(cluster: S3Cluster, line: str, user: str | None = None, given: str = "") -> str:
-    """A command of the administrator, or of a user."""
+    """Runs a command as `user`, or by default as the administrator."""
     return cluster.ozone(*line.split(), given=given, **({"HADOOP_USER_NAME": user} if user else {}))
 
 
@@ -128,7 +128,7 @@ def test_attached_policies_and_disabling_apply_to_the_shell(cluster: S3Cluster, 
 
 
 def test_the_bucket_of_a_disabled_user_serves_others(cluster: S3Cluster, tree: str, user: str) -> None:
-    """The gateway acts on behalf of its owner."""
+    """The gateway acts on behalf of the bucket's owner, who is disabled here."""
     cluster.secret(owner := unique("owner"))
     run(cluster, f"sh bucket update --user {owner} /s3v/{tree}")
     run(cluster, f"sh volume addacl -a user:{owner}:r /s3v")

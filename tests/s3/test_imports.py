@@ -27,7 +27,7 @@ LOCK = "x-amz-object-lock"
 
 @contextlib.contextmanager
 def serving(respond):
-    """The address of a server for reads; `respond` makes status, headers and body of a request."""
+    """Serves GET and HEAD requests, and yields the server's address. `respond` returns the status, headers and body for a request."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -121,7 +121,7 @@ class JavaGateway:
 
 
 def copy_of(bucket: Bucket) -> Bucket:
-    """The target of its imports."""
+    """The bucket into which `bucket` is imported."""
     return bucket.sibling("-copy")
 
 
@@ -295,7 +295,7 @@ def test_later_locks_are_applied_and_later_tags_are_reported(s3: Client, locked:
 def test_later_metadata_are_copied(s3: Client, bucket: Bucket) -> None:
     bucket.put("a")
     assert_imported(bucket, "^1 copied")
-    # LastModified has whole seconds.
+    # The wait makes the overwrite visible, because LastModified has only whole seconds.
     time.sleep(1)
     s3.put_object(Bucket=bucket, Key="a", Body=b"a", ContentType="text/x-new")
     assert_imported(bucket, "^1 copied")

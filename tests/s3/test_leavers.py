@@ -39,7 +39,7 @@ def status_of(request: str | urllib.request.Request) -> int:
 
 
 def call(cluster: S3Cluster, credentials: Credentials, action: str, user: str) -> int:
-    """An action on a user that no SDK has."""
+    """Sends an IAM action on a user, for the actions that no SDK has. Returns the HTTP status."""
     body = urllib.parse.urlencode({"Action": action, "UserName": user})
     request = AWSRequest("POST", f"{cluster.endpoint}/", {"Content-Type": "application/x-www-form-urlencoded"}, body)
     SigV4Auth(SigningCredentials(credentials["AccessKeyId"], credentials["SecretAccessKey"]), "iam", "us-east-1").add_auth(request)
@@ -47,7 +47,7 @@ def call(cluster: S3Cluster, credentials: Credentials, action: str, user: str) -
 
 
 def work(cluster: S3Cluster, *credentials: Credentials) -> list[bool]:
-    """STS uses no cache."""
+    """Whether each of the credentials works. It asks STS, which uses no cache."""
     return [not error_of(cluster.client_of(it, "sts").get_caller_identity) for it in credentials]
 
 

@@ -23,14 +23,14 @@ pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | AUDIT_LOG | {"ozonide.s3.me
 
 
 class RawClient(contextlib.ExitStack):
-    """Its connections stay open until the end of the test."""
+    """A client whose connections stay open until the end of the test."""
 
     def __init__(self, cluster: S3Cluster) -> None:
         super().__init__()
         self.cluster = cluster
 
     def begin(self, method, path, headers=(), body=b""):
-        """A connection on which this much was sent; the gateway may answer before it has all."""
+        """Opens a connection and sends this much of a request. The gateway may respond before it has received all of it."""
         connection = self.enter_context(socket.create_connection(self.cluster.host_and_port, timeout=50))
         headers = {"Host": self.cluster.address, "Content-Length": len(body)} | dict(headers)
         lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
@@ -39,7 +39,7 @@ class RawClient(contextlib.ExitStack):
         return connection
 
     def send(self, *request):
-        """Status, and the code of an error."""
+        """Sends a request, and returns the status and the error code, if any."""
         with http.client.HTTPResponse(self.begin(*request)) as answer:
             answer.begin()
             return answer.status, "".join(re.findall("<Code>(.*?)</Code>", answer.read().decode()))

@@ -12,7 +12,7 @@ from tests.s3.gateway import FSO, LEGACY_PATHS, SHORT_PAGES, Bucket, Client
 pytestmark = pytest.mark.s3_cluster(SHORT_PAGES)
 
 LAST = "\U0010ffff"
-# The order of these differs from that of Ozone's rows or directory entries.
+# S3 sorts these names in another order than Ozone's rows or directory entries have.
 PATHS = [" ", "#h", "a-b", "a.d/1", "a/b-c/1", "a/b/1", "a/b/2", "a/b0", "a0", "d/x", f"d/{LAST}", f"d/{LAST}z", "e/", "ü/x&y"]
 # Only a flat bucket can hold these as well.
 FLAT = sorted([*PATHS, "/", "//", "/x", "a", "a/", "a/b", "d//y"])

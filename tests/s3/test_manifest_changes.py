@@ -52,7 +52,7 @@ def widenings(done: subprocess.CompletedProcess[str]) -> list[str]:
 
 
 def verdict(cluster: S3Cluster, user: str, action: str, resource: str) -> str:
-    """The gateway's caches do not delay it."""
+    """The verdict of `admin policy check`, which the gateway's caches do not delay."""
     return cluster.attempt("admin", "policy", "check", user, action, resource).stdout.split(":")[0]
 
 
@@ -61,7 +61,7 @@ def public(bucket: str) -> str:
 
 
 def start(cluster: S3Cluster, **variables: str) -> str:
-    """Restarts it with these variables, and returns what it has logged meanwhile."""
+    """Restarts the cluster with these variables, and returns what it has logged meanwhile."""
     before = len(cluster.log("local")) if cluster.starts else 0
     cluster.stop()
     with pytest.MonkeyPatch.context() as patch:
@@ -73,7 +73,7 @@ def start(cluster: S3Cluster, **variables: str) -> str:
 
 @pytest.fixture
 def own(clusters: Clusters) -> S3Cluster:
-    """It has not been started."""
+    """A cluster for this test alone, which is not started yet."""
     return clusters.add(S3Cluster(clusters.binary, clusters.root, MASTER_KEYS, "--datanodes", "1"))
 
 

@@ -17,7 +17,7 @@ BUILT_IN = "arn:aws:iam::aws:policy/"
 
 @pytest.fixture
 def iam(cluster: S3Cluster) -> Client:
-    """Its changes empty the gateway's cache, so they take effect at once."""
+    """An IAM client. Changes through it empty the gateway's cache, so they take effect at once."""
     return cluster.client_of(add_iam_administrator(cluster), "iam")
 
 
@@ -183,7 +183,7 @@ def test_versions_and_attachments_are_bounded(cluster: S3Cluster, iam: Client, u
     assert_fails("LimitExceeded", iam.create_policy_version, PolicyArn=arn, PolicyDocument=documents[4])
     assert_fails("DeleteConflict", iam.delete_policy_version, PolicyArn=arn, VersionId="v1")
     assert_fails("NoSuchEntity", iam.set_default_policy_version, PolicyArn=arn, VersionId="v6")
-    # The command makes room, and the same document again is no change.
+    # The command deletes an old version to make room. Setting the same document again adds no version.
     for _ in range(2):
         cluster.ozone("admin", "named-policy", "set", name_in(arn), "-", given=documents[4])
     assert [it["VersionId"] for it in iam.list_policy_versions(PolicyArn=arn)["Versions"]] == ["v6", "v5", "v4", "v3", "v1"]
@@ -220,7 +220,7 @@ def test_only_those_who_are_allowed_manage_policies_and_groups(cluster: S3Cluste
         assert_denied(call)
     assert "PERMISSION_DENIED" in cluster.attempt("admin", "named-policy", "attach", "readwrite", "--user", user, HADOOP_USER_NAME=user).stderr
 
-    # Temporary credentials would make their permissions last.
+    # Temporary credentials must not change permissions, because that would let them outlast their expiry.
     session = cluster.client_of(add_iam_administrator(cluster), "sts").get_session_token()["Credentials"]
     assert_denied(cluster.client_of(session, "iam").attach_user_policy, UserName=user, PolicyArn=arn)
     assert_denied(cluster.client_of(session, "iam").add_user_to_group, GroupName=other, UserName=user)

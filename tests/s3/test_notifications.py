@@ -24,7 +24,7 @@ class Webhook(http.server.ThreadingHTTPServer):
     def __init__(self, port: int) -> None:
         super().__init__((HOST, port), Handler)
         self.received: queue.Queue[tuple[str, Any]] = queue.Queue()
-        # The statuses of its next responses.
+        # The statuses of the webhook's next responses.
         self.failures: list[int] = []
 
 
@@ -32,7 +32,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     server: Webhook
 
     def do_POST(self):
-        # Before the response, after which the next event comes.
+        # The event is recorded before the response is sent, because the response lets the next event come.
         self.server.received.put((self.path, json.loads(self.rfile.read(int(self.headers["Content-Length"])))))
         self.send_response_only(self.server.failures.pop() if self.server.failures else 200)
         self.send_header("Content-Length", "0")
@@ -59,7 +59,7 @@ def test_events_are_retried_in_order_until_the_webhook_accepts_them(s3: Client, 
     s3.put_object(Bucket=bucket, Key="in/a", Body=b"123")
     s3.copy_object(Bucket=bucket, Key="in/b", CopySource={"Bucket": bucket, "Key": "in/a"})
     s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "in/a"}, {"Key": "out/a"}]})
-    # The first is sent twice.
+    # The first event is sent twice, because the webhook rejects it once.
     messages = [webhook.received.get(timeout=SECONDS_MAX) for _ in range(4)]
     assert {path for path, _ in messages} == {"/told"}
     seen = [(message["EventName"], message["Key"].split("/", 1)[1]) for _, message in messages]

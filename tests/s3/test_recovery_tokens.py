@@ -55,7 +55,7 @@ def container_of(cluster: S3Cluster, path: str) -> int:
 
 @pytest.fixture
 def bucket(cluster: S3Cluster) -> str:
-    """It has an open file, whose block is still empty."""
+    """A bucket with an open file, whose block is still empty."""
     bucket, token = unique("open"), token_of(cluster, member(cluster, allow("s3:*"))[0])
     cluster.ozone("sh", "bucket", "create", "--layout", FSO, f"/s3v/{bucket}")
     key = {1: "s3v", 2: bucket, 3: FILE}
@@ -74,7 +74,7 @@ def test_only_a_reader_gets_a_read_token(cluster: S3Cluster, bucket: str, readab
 
 def test_a_writer_recovers_a_file_whose_container_is_closed(cluster: S3Cluster, bucket: str) -> None:
     login = login_of(cluster, member(cluster)[0])
-    # The command reads the file's status first, which only modes allow apart from its data.
+    # The command first reads the file's status. Only modes can allow that without also allowing to read the data.
     cluster.ozone("sh", "bucket", "permissions", "enable", f"/s3v/{bucket}")
     cluster.ozone("fs", "-chmod", "622", f"/s3v/{bucket}/{FILE}")
     container = container_of(cluster, f"/s3v/{bucket}/{FILE}")

@@ -19,7 +19,7 @@ def bucket(cluster: S3Cluster, user_key: Credentials) -> Bucket:
 
 
 def test_a_made_up_role_yields_the_callers_permissions_until_a_role_is_defined(cluster: S3Cluster) -> None:
-    """It must be the first test on its cluster."""
+    """This must be the first test on its cluster, because no role may have been defined yet."""
     user, key = add_user(cluster)
     bucket, made_up = add_bucket(cluster, key, "a"), "arn:xxx:xxx:xxx:xxxx:role/readonly"
     cluster.client_of(assume(cluster, key, made_up)).put_object(Bucket=bucket, Key="b")

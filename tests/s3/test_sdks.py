@@ -39,7 +39,7 @@ def install(name: str, *download: str) -> pathlib.Path:
 
 
 def run_program(cluster: S3Cluster, project: pathlib.Path, *words: str) -> None:
-    """Its argument is a bucket that does not exist."""
+    """Runs an SDK's program, and gives it the name of a bucket that does not exist yet."""
     variables = {"AWS_ACCESS_KEY_ID": "alice", "AWS_SECRET_ACCESS_KEY": cluster.secret("alice"), "AWS_ENDPOINT_URL": cluster.endpoint}
     run(project, *words, unique("sdk"), **variables, AWS_REGION="us-east-1", AWS_EC2_METADATA_DISABLED="true")
 

@@ -192,5 +192,5 @@ def test_removing_one_name_lifts_no_deny_of_the_other(team: Team) -> None:
 
 @BOTH_MODES
 def test_no_tls_handshake_fails(team: Team) -> None:
-    """It comes last, so that the log has the requests of all other tests."""
+    """This test comes last, so that the log has the requests of all other tests."""
     assert "TLS handshake failed" not in team.cluster.log("local")

@@ -200,7 +200,7 @@ def test_a_disabled_owner_keeps_no_power_over_snapshots(cluster: S3Cluster, team
     cluster.ozone("admin", "user", "disable", name)
     for verb, which in (("delete", "monday"), ("create", "tuesday")):
         assert "is disabled" in cluster.attempt(*snapshot, verb, f"/s3v/{team}", which).stderr
-    # The gateway acts as the owner for the others.
+    # S3 requests must still work, although the gateway sends those of other users as the disabled owner.
     team.set_versioning()
     cluster.ozone("admin", "user", "enable", name)
     cluster.ozone(*snapshot, "delete", f"/s3v/{team}", "monday")

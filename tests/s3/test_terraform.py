@@ -24,7 +24,7 @@ COMMAND_SECONDS_MAX = 600
 
 @pytest.fixture(scope="module")
 def programs() -> pathlib.Path:
-    """As a fixture of the module, it runs while there is a network."""
+    """Installs OpenTofu and the provider. As a fixture of the module, this runs before the test leaves the network."""
     return conda_environment("terraform-provider-aws", *PACKAGES)
 
 

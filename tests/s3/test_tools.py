@@ -20,7 +20,7 @@ pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL)
 
 @pytest.fixture
 def name() -> str:
-    """That of a bucket that does not exist."""
+    """The name of a bucket that does not exist."""
     return unique("tool")
 
 
@@ -70,7 +70,7 @@ def test_aws(name: str, tool: Tool, files: pathlib.Path, directory: pathlib.Path
 def test_the_manual_example_grants_read_access_to_one_prefix(cluster: S3Cluster, name: str, tool: Tool) -> None:
     manual = (REPOSITORY / "docs/s3/users.md").read_text()
     section = manual.split("\n## Example: read access to one prefix\n")[1].split("\n## ")[0]
-    # Other tests have already created these users.
+    # The users get new names, because other tests have already created alice and bob.
     section = re.sub(r"\b(alice|bob)\b", rf"\1-{name}", section)
     prelude = f'exec 2>&1; ozone() {{ "{cluster.binary}" --config "{cluster.conf}" "$@"; }}\n'
     tool("bash", "-ec", prelude + "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL)))
@@ -134,7 +134,7 @@ def test_restic(cluster: S3Cluster, name: str, tool: Tool, files: pathlib.Path, 
 
 
 def test_mc(cluster: S3Cluster, name: str, tool: Tool, files: pathlib.Path, directory: pathlib.Path) -> None:
-    # Midnight Commander has the same name.
+    # The content is checked, because Midnight Commander is also called `mc`.
     found = [path for path in map(shutil.which, ("mcli", "mc")) if path and b"minio" in pathlib.Path(path).read_bytes()]
     if not found:
         raise Unavailable("not installed: MinIO's mc")

@@ -70,7 +70,7 @@ class Trial:
         self.cluster.ozone(*words)
 
     def arrange(self):
-        """Returns the senders: what names each in a question, and its credentials."""
+        """Sets up a random bucket. Returns the senders, each with the way a check names it and with its credentials."""
         pick, self.bucket, self.story = self.random.choice, unique("bucket"), []
         (owner, of_owner), (user, of_user), (member, of_member) = (add_user(self.cluster, it) for it in ("owner", "user", "member"))
         has_modes, path = self.random.random() < 0.4, f"/s3v/{self.bucket}"

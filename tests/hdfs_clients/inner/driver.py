@@ -1,7 +1,9 @@
-"""A Python client copies a file, and pauses after its first part. Arguments: the client, `write`, `append` or `read`, the remote and the local path.
+"""A Python client copies a file, and pauses after its first part.
 
-To pause, it prints how many bytes the cluster has acknowledged as durable, and waits for a line. fsspec keeps no connection
-to a DataNode, so it adds the port that served its last request.
+Arguments: the client, `write`, `append` or `read`, the remote path and the local path.
+
+To pause, the program prints how many bytes the cluster has acknowledged as durable, and waits for a line of input. fsspec keeps no connection to a
+DataNode, so for fsspec it also prints the port that served the last request.
 """
 
 import os
@@ -25,7 +27,7 @@ class Client:
     flush_is_durable = True
 
     def open(self, path: str, append: bool) -> tuple[Any, Callable[[], None]]:
-        """The file, and its strongest flush."""
+        """Opens a file for writing, and returns it with the client's strongest flush function."""
         raise NotImplementedError
 
     def pieces(self, path: str) -> Iterator[bytes]:
@@ -48,7 +50,7 @@ class HdfsNative(Client):
 
 
 class Pyarrow(Client):
-    # It calls hdfsFlush, which is not hflush.
+    # pyarrow's flush calls hdfsFlush, which unlike hflush does not wait for the DataNodes.
     flush_is_durable = False
 
     def __init__(self) -> None:
@@ -77,7 +79,7 @@ class Fsspec(Client):
         self.ports = [urllib.parse.urlsplit(response.url).port or 80]
 
     def open(self, path: str, append: bool) -> tuple[Any, Callable[[], None]]:
-        # A flush appends only a full buffer.
+        # The buffer has the size of one part, because a flush appends only a full buffer.
         file = self.files.open(path, "ab" if append else "wb", block_size=PART_BYTES)
         return file, file.flush
 

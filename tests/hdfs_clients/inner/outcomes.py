@@ -1,6 +1,7 @@
 """A plugin for the pytest that runs a client's suite. It appends a line of JSON to the file in OUTCOMES whenever it knows more about a test.
 
-A call that hangs in native code cannot be interrupted, so the time limit ends the process. The next one leaves out the tests in the file.
+A call that hangs in native code cannot be interrupted, so the time limit ends the whole process. The next process skips the tests that the file
+already lists.
 """
 
 import faulthandler
@@ -12,7 +13,7 @@ import pytest
 
 FILE = pathlib.Path(os.environ["OUTCOMES"])
 STDERR = os.dup(2)
-# Those of the running test.
+# The reports of the running test.
 REPORTS: list[pytest.TestReport] = []
 
 
