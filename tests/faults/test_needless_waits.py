@@ -170,6 +170,18 @@ def test_an_om_that_starts_before_scm_hands_out_no_block_without_a_token(cluster
     assert not [name for name in cluster.oms if "failed to issue block tokens" in cluster.log(name)]
 
 
+def test_an_om_that_starts_before_scm_issues_a_delegation_token(clusters: Clusters) -> None:
+    cluster = deployed(clusters).start_with_objects()
+    cluster.crash(*cluster.scms, *cluster.oms)
+    cluster.up(*cluster.oms)
+    cluster.leader("om")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        issued = pool.submit(cluster.admin.run, "sh", "token", "get", "-t", cluster.root / "token")
+        time.sleep(0.5)
+        cluster.up(*cluster.scms)
+        issued.result()
+
+
 @pytest.mark.parametrize(("replicas", "moved"), [(1, MACHINES), (3, MACHINES[:2]), (3, MACHINES[1:])])
 def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(clusters: Clusters, replicas: int, moved: tuple[str, ...]) -> None:
     """The gateway keeps the block for a minute."""

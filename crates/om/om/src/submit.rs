@@ -182,7 +182,7 @@ impl Service {
         Write { operation, kind, request }: &mut Write,
     ) -> Result<(Prepared, Option<Task>), OmError> {
         if let (WriteKind::DelegationToken, Some(secured)) = (*kind, &self.access.secured) {
-            secured.security.prepare_token(&secured.tokens, context, request)?;
+            Box::pin(secured.security.prepare_token(&secured.tokens, context, request)).await?;
             return Ok((Prepared::default(), None));
         }
         let prepared = self.preparer.prepare(Origin::Client(context), operation, request).await?;

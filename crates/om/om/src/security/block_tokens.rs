@@ -1,8 +1,10 @@
 //! Adds block tokens to the block locations in responses.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hdds_security::SecretKey;
 use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
 use om_core::command;
@@ -17,6 +19,11 @@ impl Security {
     /// Adds read and write tokens for `owner` to `blocks`.
     pub async fn let_write(&self, owner: &str, blocks: &mut [KeyLocation]) {
         self.grant(owner, blocks.iter_mut().collect(), &[Access::Read, Access::Write]).await;
+    }
+
+    /// Returns the key for new tokens. After a start, it waits for the first one from SCM.
+    pub(super) async fn signing_key(&self) -> Option<Arc<SecretKey>> {
+        self.secrets.current_within(FIRST_KEY_TIMEOUT).await
     }
 
     /// Whether clients would get blocks without the tokens that they need.
@@ -35,7 +42,7 @@ impl Security {
         if !self.settings.block_tokens || blocks.is_empty() {
             return;
         }
-        let Some(key) = self.secrets.current_within(FIRST_KEY_TIMEOUT).await else {
+        let Some(key) = self.signing_key().await else {
             tracing::warn!(
                 "failed to issue block tokens: no secret key from SCM yet; clients will retry"
             );

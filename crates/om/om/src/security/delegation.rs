@@ -174,7 +174,7 @@ impl TokenPasswords for Tokens {
 impl Security {
     /// Prepares a token request on the leader: adds the new token or expiry time, or authorizes a
     /// cancellation.
-    pub fn prepare_token(
+    pub async fn prepare_token(
         &self,
         tokens: &Tokens,
         context: &CallContext,
@@ -196,7 +196,7 @@ impl Security {
                 needs_ticket("issued")?;
                 let asked = request.get_delegation_token_request.take();
                 let renewer = asked.ok_or_else(|| invalid("GetDelegationToken"))?.renewer;
-                let token = self.make(tokens, context, &renewer)?;
+                let token = self.make(tokens, context, &renewer).await?;
                 let response = Some(Got { token: Some(token) });
                 request.update_get_delegation_token_request =
                     Some(Box::new(UpdateGetDelegationTokenRequest {
@@ -229,13 +229,13 @@ impl Security {
         Ok(())
     }
 
-    fn make(
+    async fn make(
         &self,
         tokens: &Tokens,
         context: &CallContext,
         renewer: &str,
     ) -> Result<TokenProto, OmError> {
-        let key = self.secrets.known().current().ok_or_else(|| {
+        let key = self.signing_key().await.ok_or_else(|| {
             OmError::new(Status::TokenErrorOther, "There is no secret key yet; try again")
         })?;
         let now = self.clock.now().latest_ms();
