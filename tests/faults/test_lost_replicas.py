@@ -110,6 +110,19 @@ def test_a_lost_disk_is_re_replicated(repairs):
 
 
 @pytest.mark.virtual
+def test_status_names_a_lost_disk_of_an_idle_cluster(repairs):
+    cluster = repairs.start()
+    name = repairs.random.choice(cluster.holders())
+    disk = cluster.root / "data" / name / "disk1"
+    cluster.expect_errors(*(f"^{name}: .*{error}" for error in (*logs.VOLUME_FAILED, f"{disk}/")))
+    time.sleep(600)
+    disk.rename(disk.with_name("taken-away"))
+    time.sleep(60)
+    assert str(disk) in cluster.admin.attempt("admin", "status").stdout
+    repairs.await_three_replicas()
+
+
+@pytest.mark.virtual
 def test_a_replica_with_a_bit_error_is_repaired(repairs):
     cluster = repairs.start(settings=FREQUENT_DATA_SCANS if is_virtual() else {})
     name = repairs.random.choice(cluster.holders())

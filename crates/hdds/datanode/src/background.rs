@@ -72,8 +72,11 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         services.store.check_suspect_volumes()
     });
     every(node, services, CAPACITY_INTERVAL, |_, services| {
-        services.store.volumes().iter().for_each(|volume| volume.manage_inode_reserve());
-        services.store.volumes().iter().for_each(|volume| volume.fill_space_reserve());
+        for volume in services.store.volumes() {
+            volume.check_presence();
+            volume.manage_inode_reserve();
+            volume.fill_space_reserve();
+        }
         services.dispatcher.leave_full_volumes();
     });
     every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {

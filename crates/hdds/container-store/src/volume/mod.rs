@@ -317,6 +317,13 @@ impl Volume {
         self.check_requested.store(true, Ordering::Release);
     }
 
+    /// Requests a check if the volume's directory is gone, as after an unmount. An idle volume would otherwise fail only at the periodic check. Blocks.
+    pub fn check_presence(&self) {
+        if !self.is_failed() && !self.host.exists(&self.cluster_dir) {
+            self.request_check();
+        }
+    }
+
     /// Whether a check of the disk was requested, and has not begun.
     pub fn is_check_requested(&self) -> bool {
         self.check_requested.load(Ordering::Acquire)
