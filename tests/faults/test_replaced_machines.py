@@ -52,8 +52,9 @@ def test_new_addresses_close_no_container_of_pipelines_that_use_names(clusters: 
 
 
 @pytest.mark.parametrize("is_stale", [False, True], ids=["missing", "stale"])
-def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_stale: bool) -> None:
-    """The other machines know the new address, and have elected new leaders before the replaced one starts."""
+@pytest.mark.parametrize("leads", [False, True], ids=["follows", "leads"])
+def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_stale: bool, leads: bool) -> None:
+    """The other machines know the new address, and tell it to the gateway if the replaced OM leads."""
     cluster = deployed(clusters, BY_NAME).start_with_objects()
     cluster.add_gateway()
     cache, seconds = cluster.network.directory / f"{machine_of(GATEWAY)}.hosts", []
@@ -62,8 +63,9 @@ def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_st
         cluster.down(*daemons_of(machine))
         cluster.network.change_address(machine)
         cache.write_text(cached)
-        time.sleep(5)
         cluster.up(*daemons_of(machine))
+        if leads:
+            cluster.until("it leads", lambda name=f"om{machine[1]}": cluster.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
         for _ in range(DNS_CACHE_SECONDS):
             seconds.append(seconds_of(lambda: cluster.objects.put_s3(200_000)))
             time.sleep(1)

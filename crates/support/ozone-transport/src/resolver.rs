@@ -1,6 +1,7 @@
 //! Resolves and caches the names of the machines that a process deals with again and again.
 //!
 //! DNS can fail or hang while those machines are well. A name then keeps its last addresses, as it does in Hadoop's client.
+//! A cache can also answer with the address of a machine that was replaced. Servers correct both with a [`hint`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,9 +19,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
 /// How long a lookup may delay the calls to a machine whose last addresses are known.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
+/// How long a hint overrides DNS. The machine may return to its former address without another hint.
+const CORRECTION_LIFETIME: Duration = Duration::from_secs(60);
 /// The maximum number of cached names. Beyond it, the name that was looked up least recently is forgotten.
 const NAMES_MAX: usize = 16_384;
 const HINT: &str = "\nThe last known address of ";
+const FORMER_HINT: &str = "Its former address is ";
 
 static RESOLVER: Resolver = Resolver::new();
 
@@ -35,24 +39,18 @@ pub async fn resolve(host: &str) -> io::Result<Arc<[IpAddr]>> {
         return Ok([address].into());
     }
     let found = RESOLVER.latest(host, || look_up(host)).addresses().await;
-    found.or_else(|error| RESOLVER.hinted(host).ok_or_else(|| io::Error::new(error.kind(), error)))
+    RESOLVER.corrected(host, found).map_err(|error| io::Error::new(error.kind(), error))
 }
 
-/// A line with the last known IP address of `HOST:PORT`, to append to a message that redirects a client there. A client that has started
-/// since the name stopped resolving has no last address of its own.
+/// Further lines for the message that redirects a client to `HOST:PORT`. A client that has started since the name was lost has no
+/// last address of its own, and one behind a DNS cache may still have the former address.
 pub fn hint(address: &str) -> String {
-    let known = split(address).ok().and_then(|(host, _)| Some((host, RESOLVER.last(host)?)));
-    known.map(|(host, ip)| format!("{HINT}{host} is {ip}")).unwrap_or_default()
+    split(address).ok().and_then(|(host, _)| RESOLVER.hint(host)).unwrap_or_default()
 }
 
-/// Lets a name that has never resolved here use the address of a [`hint`] in `message`.
+/// Lets a name use the address of a [`hint`] in `message`, if it has never resolved here, or while it resolves to the former address.
 pub fn take_hint(message: &str) {
-    if let Some((_, rest)) = message.split_once(HINT)
-        && let Some((host, ip)) = rest.lines().next().and_then(|it| it.split_once(" is "))
-        && let Some(lookup) = RESOLVER.lookups().get_mut(host)
-    {
-        lookup.hinted = ip.parse().ok();
-    }
+    RESOLVER.take_hint(message);
 }
 
 fn look_up(host: &str) -> BoxFuture<'static, Found> {
@@ -121,7 +119,22 @@ struct Lookup {
     found: Shared<BoxFuture<'static, Found>>,
     /// The result of the last lookup before this one that has succeeded.
     previous: Option<Arc<[IpAddr]>>,
-    hinted: Option<IpAddr>,
+    /// The address that the name had before its last change.
+    former: Option<IpAddr>,
+    hinted: Option<Hint>,
+}
+
+/// What a server knows of a name.
+#[derive(Clone, Copy)]
+struct Hint {
+    address: IpAddr,
+    former: Option<IpAddr>,
+    received: Instant,
+}
+
+/// The address that a hint names. A loopback address would mean another machine to the client.
+fn public(addresses: &[IpAddr]) -> Option<IpAddr> {
+    addresses.iter().copied().filter(|it| !it.is_loopback()).min()
 }
 
 impl Resolver {
@@ -133,30 +146,51 @@ impl Resolver {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last known address of `host`, for a hint. This starts no lookup.
-    fn last(&self, host: &str) -> Option<IpAddr> {
-        let Lookup { found, previous, .. } = self.lookups().get(host)?.clone();
-        let last = found.peek().and_then(|it| it.clone().ok()).or(previous)?;
-        // A loopback address is left out, since it would lead the client to its own machine.
-        last.iter().copied().filter(|it| !it.is_loopback()).min()
+    /// The hint for `host`, from its last known addresses. This starts no lookup.
+    fn hint(&self, host: &str) -> Option<String> {
+        let (last, former) = self.lookups().get(host)?.history();
+        let former = former.map(|it| format!("\n{FORMER_HINT}{it}")).unwrap_or_default();
+        Some(format!("{HINT}{host} is {}{former}", public(&last?)?))
     }
 
-    fn hinted(&self, host: &str) -> Option<Arc<[IpAddr]>> {
-        Some([self.lookups().get(host)?.hinted?].into())
+    fn take_hint(&self, message: &str) {
+        let mut lines = message.split_once(HINT).map_or("", |(_, rest)| rest).lines();
+        if let Some((host, address)) = lines.next().and_then(|it| it.split_once(" is "))
+            && let Some(lookup) = self.lookups().get_mut(host)
+        {
+            let former = lines.next().and_then(|it| it.strip_prefix(FORMER_HINT)?.parse().ok());
+            let received = Instant::now();
+            lookup.hinted = address.parse().ok().map(|address| Hint { address, former, received });
+        }
+    }
+
+    /// Applies the hint to the result of a lookup. An address other than the former one stays: a client outside the servers' network
+    /// has its own addresses for their names.
+    fn corrected(&self, host: &str, found: Found) -> Found {
+        let mut lookups = self.lookups();
+        let Some(hinted) = lookups.get_mut(host).map(|it| &mut it.hinted) else { return found };
+        let Some(hint) = hinted else { return found };
+        let stale = hint.former.filter(|_| hint.received.elapsed() < CORRECTION_LIFETIME);
+        match found {
+            Ok(found) if !stale.is_some_and(|it| found.contains(&it)) => {
+                // DNS has caught up. If it names the former address again, the machine has returned there.
+                hint.former = None;
+                Ok(found)
+            }
+            _ => Ok([hint.address].into()),
+        }
     }
 
     fn latest(&self, host: &str, look_up: impl FnOnce() -> BoxFuture<'static, Found>) -> Lookup {
         let mut lookups = self.lookups();
-        let previous = match lookups.get(host) {
-            None => None,
+        let ((previous, former), hinted) = match lookups.get(host) {
+            None => Default::default(),
             Some(last) if last.began.elapsed() < ADDRESS_LIFETIME => return last.clone(),
-            Some(last) => match last.found.clone().now_or_never() {
-                Some(found) => found.ok().or_else(|| last.previous.clone()),
-                None => return last.clone(),
-            },
+            Some(last) if last.found.clone().now_or_never().is_none() => return last.clone(),
+            Some(last) => (last.history(), last.hinted),
         };
-        let hinted = lookups.get(host).and_then(|last| last.hinted);
-        let lookup = Lookup { began: Instant::now(), found: look_up().shared(), previous, hinted };
+        let lookup =
+            Lookup { began: Instant::now(), found: look_up().shared(), previous, former, hinted };
         lookups.insert(host.to_owned(), lookup.clone());
         if lookups.len() > NAMES_MAX {
             let oldest = lookups.values().map(|it| it.began).min();
@@ -167,6 +201,15 @@ impl Resolver {
 }
 
 impl Lookup {
+    /// The last addresses that are known, and the address before their last change.
+    fn history(&self) -> (Option<Arc<[IpAddr]>>, Option<IpAddr>) {
+        let Some(Ok(found)) = self.found.peek() else {
+            return (self.previous.clone(), self.former);
+        };
+        let replaced = self.previous.as_deref().and_then(public).filter(|it| !found.contains(it));
+        (Some(found.clone()), replaced.or(self.former))
+    }
+
     async fn addresses(self) -> Found {
         let Some(previous) = self.previous else { return self.found.await };
         let found = match self.found.peek() {
@@ -201,6 +244,34 @@ mod tests {
         assert_eq!(machine(&resolver, 0, None).await, Some(1));
         assert_eq!(machine(&resolver, 0, None).await, Some(1));
         assert_eq!(machine(&resolver, 0, Some(2)).await, Some(2));
+    }
+
+    /// The addresses of a name after DNS has answered with `address`, with a hint applied.
+    async fn answered(resolver: &Resolver, address: &str) -> String {
+        sleep(ADDRESS_LIFETIME).await;
+        let answer = std::future::ready(Ok([address.parse().unwrap()].into()));
+        let found = resolver.latest("om", || answer.boxed()).addresses().await;
+        resolver.corrected("om", found).unwrap()[0].to_string()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hint_overrides_only_the_former_address_and_only_until_dns_has_caught_up() {
+        let (server, client, outsider) = (Resolver::new(), Resolver::new(), Resolver::new());
+        for address in ["10.0.0.1", "10.0.0.2", "10.0.0.2"] {
+            answered(&server, address).await;
+        }
+        for (resolver, address) in [(&client, "10.0.0.1"), (&outsider, "192.0.2.1")] {
+            answered(resolver, address).await;
+            resolver.take_hint(&format!("Not the leader.{}", server.hint("om").unwrap()));
+        }
+        assert_eq!(answered(&outsider, "192.0.2.1").await, "192.0.2.1");
+        assert_eq!(answered(&client, "10.0.0.1").await, "10.0.0.2");
+        assert_eq!(answered(&client, "10.0.0.2").await, "10.0.0.2");
+        assert_eq!(answered(&client, "10.0.0.1").await, "10.0.0.1");
+        client.take_hint(&server.hint("om").unwrap());
+        assert_eq!(answered(&client, "10.0.0.1").await, "10.0.0.2");
+        sleep(CORRECTION_LIFETIME).await;
+        assert_eq!(answered(&client, "10.0.0.1").await, "10.0.0.1");
     }
 
     #[tokio::test(start_paused = true)]
