@@ -71,3 +71,15 @@ def test_one_command_and_its_output_suffice(clusters, secure):
     obey(cluster, "2", "--at", before)
     cluster.verify()
     print(cluster.admin.run("admin", "status"))
+
+
+def test_a_member_of_a_running_service_is_told_to_join_instead_of_taking_a_backup(clusters):
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    backup = cluster.root / "backup"
+    cluster.admin.run("admin", "backup", backup)
+    cluster.wipe("om1")
+    cluster.leader("om")
+    for options, fails in [(["--dry-run"], False), ([], True)]:
+        assert "it then joins" in cluster.on("om1", "repair", "restore", "--om", "--from", backup, *options, fails=fails)
+    obey(cluster, "1")
+    cluster.verify()

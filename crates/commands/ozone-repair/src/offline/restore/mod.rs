@@ -120,6 +120,14 @@ async fn examine(
         repair.note(&format!("{} is running, and is left as it is", member.own.node));
         return Ok(None);
     }
+    if let Some(leader) = service.leader().filter(|_| request.is_specific() && !service.is_running)
+    {
+        repair.note(&format!(
+            "{} leads, and has the newest state. If only {} is lost, repeat this command without naming a state: it then joins, \
+             and nothing is lost. To take the whole service back to an earlier state, stop all members first.",
+            leader.id, member.own.node
+        ));
+    }
     if request.dry_run {
         return Ok(Some(service));
     }
