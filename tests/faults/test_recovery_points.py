@@ -184,8 +184,9 @@ def test_states_that_cannot_be_read_now_do_not_expire_without_consent(clusters: 
     cluster.verify(keys)
 
 
-def rebuild_scm(cluster: Restorable) -> str:
-    cluster.await_archive()
+def rebuild_scm(cluster: Restorable, has_archive: bool = True) -> str:
+    if has_archive:
+        cluster.await_archive()
     cluster.crash("scm1")
     shutil.rmtree(cluster.root / "data/scm1")
     output = cluster.offline("scm1", "repair", "restore", "--scm", "--clusterid", cluster.cluster_id())
@@ -230,11 +231,41 @@ def test_a_rebuild_of_scm_says_how_to_keep_the_protected_backups_whole(clusters:
     cluster.verify(keys)
 
 
-def test_the_release_after_a_rebuild_of_scm_names_the_forgotten_protections(clusters: Clusters) -> None:
+@pytest.mark.parametrize("losses", [1, 2])
+def test_a_protected_backup_stays_whole_when_scm_is_lost(clusters: Clusters, losses: int) -> None:
+    cluster = restorable(clusters)
+    keys = {name: cluster.put(name, 100_000) for name in ("before", "after")}
+    backup = cluster.back_up("backup", "--protect", "30d")
+    cluster.delete("before")
+    for _ in range(losses):
+        time.sleep(130)
+        rebuild_scm(cluster)
+        cluster.release()
+    cluster.delete("after")
+    free_everything_unprotected(cluster)
+    cluster.fsck("--reclaim")
+    cluster.let_deletions_run()
+    cluster.repair("om1", "restore", backup)
+    cluster.verify(keys)
+
+
+def test_a_protection_that_was_given_up_does_not_return_when_scm_is_lost(clusters: Clusters) -> None:
     cluster = restorable(clusters)
     cluster.put("key", 1_000)
     cluster.back_up("backup", "--protect", "7d")
+    time.sleep(10)
+    cluster.admin.run("admin", "recovery", "expire", "--before", "now", "--backups", "--force")
+    time.sleep(10)
     rebuild_scm(cluster)
+    cluster.release()
+    assert "loss of SCM" not in cluster.admin.run("admin", "recovery", "status")
+
+
+def test_without_an_archive_the_release_after_a_rebuild_of_scm_names_the_forgotten_protections(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    cluster.put("key", 1_000)
+    cluster.back_up("backup", "--protect", "7d")
+    rebuild_scm(cluster, has_archive=False)
     cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
     released = cluster.admin.attempt("admin", "recovery", "release")
     assert not released.returncode and "gives up the data of the protected backups" in released.stderr, released

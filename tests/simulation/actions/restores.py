@@ -35,6 +35,8 @@ CROWD = 40
 # Repairs within 500 s count as simultaneous, so the former members would not give way. The rest is for the steps after a repair.
 SIMULTANEOUS_SECONDS = 600
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
+# The OM learns of a protection within 5 s. The rest is for the faults during which SCM is lost.
+PROTECTION_ARCHIVED_SECONDS = 60
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
 
@@ -95,7 +97,10 @@ class Restores(Procedure):
         self.witnesses.change(choice)
         return backup
 
-    def forget_protections(self, after: float) -> None:
+    def forget_protections(self, after: float, is_archived: bool) -> None:
+        """The archive has those that the OM had learned of. Earlier releases do not record them."""
+        if is_archived and self.has_one_command:
+            after = max(after, time.monotonic() - PROTECTION_ARCHIVED_SECONDS)
         for backup in self.backups:
             backup.is_protected &= backup.began <= after
 
@@ -284,7 +289,7 @@ class Restores(Procedure):
         with self.repairing(choice, "restore of a backup", names):
             lost = self.lose(choice, names + self.peers(names))
             if kind(names[0]) == "scm":
-                self.forget_protections(backup.began)
+                self.forget_protections(backup.began, is_archived)
                 self.bring_back(choice, names[0], *forms)
             if kind(om := names[-1]) == "om":
                 is_wiped, self.witnesses.state = not self.site.files(om), dict(backup.keys)
@@ -294,13 +299,14 @@ class Restores(Procedure):
 
     def rebuild_from_datanodes(self, choice: random.Random) -> None:
         self.witnesses.change(choice)
-        names = self.choose_members(choice) if self.await_archive() else [choice.choice(self.site.scms)]
+        is_archived = self.await_archive()
+        names = self.choose_members(choice) if is_archived else [choice.choice(self.site.scms)]
         peers, cluster_id = self.peers(names), self.site.cluster_id()
         with self.repairing(choice, "rebuild", names):
             with self.losing_replies(names + peers if choice.random() < 0.8 else []):
                 lost = self.lose(choice, names + peers, names + choice.choice([peers, peers, []]))
             if kind(names[0]) == "scm":
-                self.forget_protections(0)
+                self.forget_protections(0, is_archived)
             if kind(names[-1]) == "scm":
                 self.bring_back(choice, names[0], ["--clusterid", cluster_id], ["rebuild", "--clusterid", cluster_id])
                 return

@@ -20,6 +20,8 @@ pub struct KeptTimes {
     by_labels: BTreeMap<u64, u64>,
     /// An administrator has given up the states before this time.
     pub dropped_ms: u64,
+    /// When the last protection of a backup expires, by the labels; `None` if no leader has written one.
+    pub protected_until_ms: Option<u64>,
 }
 
 impl KeptTimes {
@@ -29,6 +31,10 @@ impl KeptTimes {
         let dropped_ms = noted.fold(listing.window_dropped_ms, u64::max);
         let mut links: Vec<_> = catalog.links().collect();
         links.sort_by_key(|it| (it.label.time_ms, it.label.block));
+        // An SCM that has lost its history reports no protections, but also confirms no leader before the release.
+        let confirmed = links.iter().rposition(|link| link.log.is_current);
+        let protected_until_ms = confirmed
+            .and_then(|at| links[at..].iter().map(|link| link.log.notes.protected_until_ms).max());
         // A label's retention time applies until the next label of the same member, or else until the next label of a leader.
         let (mut by_labels, mut next_ms, mut leader_ms) =
             (BTreeMap::new(), BTreeMap::new(), u64::MAX);
@@ -41,7 +47,7 @@ impl KeptTimes {
                 leader_ms = link.label.time_ms;
             }
         }
-        Self { by_scm: listing.kept.clone(), by_labels, dropped_ms }
+        Self { by_scm: listing.kept.clone(), by_labels, dropped_ms, protected_until_ms }
     }
 
     /// The oldest time that the retention times in the labels cover.

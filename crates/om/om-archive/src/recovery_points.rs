@@ -77,6 +77,11 @@ impl RecoveryPoints {
         self.kept.labelled_since_ms(now_ms)
     }
 
+    /// When the last protection of a backup expires, by the labels alone; `None` if they cannot tell.
+    pub fn protected_until_ms(&self) -> Option<u64> {
+        self.kept.protected_until_ms
+    }
+
     /// Adds what the member has learned since the listing.
     pub(crate) fn updated(mut self, unarchived_ms: Option<u64>, dropped_ms: u64) -> Self {
         (self.unarchived_ms, self.kept.dropped_ms) =

@@ -49,6 +49,8 @@ pub(crate) struct Announced {
     window_ms: u64,
     /// An administrator has given up the states before this time.
     window_dropped_ms: u64,
+    /// When the last protection of a backup expires.
+    protected_until_ms: u64,
     origin: Origin,
     /// Containers whose replication config SCM needs.
     pub undescribed: Vec<u64>,
@@ -131,6 +133,11 @@ impl History {
         self.announced.lock().as_ref().map_or(0, |it| it.window_ms)
     }
 
+    /// When the last protection of a backup expires, by SCM's last response; 0 if there is none.
+    pub fn protected_until_ms(&self) -> u64 {
+        self.announced.lock().as_ref().map_or(0, |it| it.protected_until_ms)
+    }
+
     /// The time before which an administrator has given up all states, by SCM's last response.
     pub fn window_dropped_ms(&self) -> u64 {
         self.announced.lock().as_ref().map_or(0, |it| it.window_dropped_ms)
@@ -207,6 +214,8 @@ impl History {
                 announced.window_ms =
                     response.state.service(&self.settings.service).map_or(0, |it| it.window_ms);
                 announced.window_dropped_ms = response.state.window_dropped_ms;
+                let backups = response.state.protections.iter().filter(|it| it.is_backup());
+                announced.protected_until_ms = backups.map(|it| it.until_ms).max().unwrap_or(0);
                 announced.is_on_hold = response.standing() != Standing::Current;
                 if response.standing() == Standing::Superseded {
                     self.stop_superseded(&epoch).await;

@@ -64,7 +64,7 @@ pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             found.advice = "get the deleted keys back with `ozone repair restore --at TIME` (docs/recover/recovery.md); only then run `ozone admin recovery release`".to_owned();
         }
         if has_lost_history {
-            found.cluster_action += ". SCM may have forgotten protections, so backups and states before the retention time may lose data after the release";
+            found.cluster_action += ". SCM may have forgotten protections, so states before the retention time, and without an archive also backups, may lose data after the release";
         }
         found
     });

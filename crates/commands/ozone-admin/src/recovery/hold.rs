@@ -30,13 +30,16 @@ pub(super) fn release(
 ) -> Result<(), Failure> {
     let held = session.block_on(send(&target.connect(session, None)?.1, None))?;
     let held = held.filter(|it| !it.state.holds.is_empty());
-    let (keep, mut notes) = match &held {
-        Some(held) => consequences(held, points(session, target, COMPARISON_TIMEOUT)),
+    let (keep, notes) = match &held {
+        Some(held) => {
+            let points = points(session, target, COMPARISON_TIMEOUT);
+            let protected_until_ms = points.as_ref().ok().and_then(|it| it.protected_until_ms);
+            let (keep, mut notes) = consequences(held, points);
+            notes.extend(forgotten_protections(held, protected_until_ms));
+            (Keep { protected_until_ms: protected_until_ms.unwrap_or(0), ..keep }, notes)
+        }
         None => Default::default(),
     };
-    if held.is_some_and(|it| it.state.holds.iter().any(Hold::is_for_lost_history)) {
-        notes.push(FORGOTTEN_PROTECTIONS.to_owned());
-    }
     consent.confirm(&notes)?;
     let (client, scm, _) = target.connect(session, None)?;
     let released = session.block_on_transfer(async {
@@ -51,6 +54,18 @@ pub(super) fn release(
         None => format!(
             "{hold} on the leading Ozone Manager. This SCM cannot cancel queued deletions; repeat this command after a failover"
         ),
+    })
+}
+
+/// What happens to the protected backups if SCM has lost its history. The archive tells when the last protection expires.
+fn forgotten_protections(held: &Response, until_ms: Option<u64>) -> Option<String> {
+    held.state.holds.iter().find(|hold| hold.is_for_lost_history())?;
+    let Some(until_ms) = until_ms else { return Some(FORGOTTEN_PROTECTIONS.to_owned()) };
+    (until_ms > held.now_ms).then(|| {
+        format!(
+            "To keep the protected backups whole, all data that exists now stays until {}",
+            time(until_ms)
+        )
     })
 }
 
@@ -76,7 +91,10 @@ fn consequences(
         ]),
     };
     if let Some(notes) = notes.filter(|_| is_restored) {
-        return (Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms }, notes);
+        return (
+            Keep { duration_ms: ABANDONED_HISTORY_MS, kept_since_ms, ..Keep::default() },
+            notes,
+        );
     }
     // A hold after a restore is only a step of that procedure, but a requested hold was meant to keep states, so their loss is named.
     let requested =
@@ -90,5 +108,5 @@ fn consequences(
             time(kept.since_ms)
         )
     });
-    (Keep { duration_ms: 0, kept_since_ms }, Vec::from_iter(note))
+    (Keep { kept_since_ms, ..Keep::default() }, Vec::from_iter(note))
 }

@@ -153,6 +153,17 @@ impl Core {
     ) -> Result<(), ScmError> {
         if state.holds.iter().any(Hold::is_for_lost_history) {
             state.kept_since_ms = keep.kept_since_ms.or(state.kept_since_ms);
+            // The blocks of the forgotten backups are unknown, so this covers all that exist.
+            let left_ms = keep.protected_until_ms.saturating_sub(self.ledger.wall(now));
+            if left_ms > 0 {
+                check_count(state)?;
+                let protection = Protection {
+                    directory: "any directory, from before the loss of SCM".to_owned(),
+                    last_local_id: self.end_local_ids(),
+                    ..self.new_protection(state, left_ms, now)
+                };
+                state.protections.push(protection);
+            }
         }
         if let Some(held_ms) = held_since(state).filter(|_| keep.duration_ms > 0) {
             check_count(state)?;

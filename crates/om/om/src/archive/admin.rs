@@ -62,6 +62,7 @@ impl Archive {
         let histories = if let Ok(archiver) = self.enabled() {
             let (status, now_ms) = (archiver.fresh_status().await?, self.now_ms());
             response.kept_since_ms = status.points.labelled_since_ms(now_ms);
+            response.protected_until_ms = status.points.protected_until_ms();
             response.summary = self.offer(&status).to_string();
             let histories = status.points.histories(now_ms);
             // Fail if an earlier history may be hidden, so that a release does not mistake it for absent.

@@ -137,6 +137,7 @@ impl om_archive::Member for OwnMember {
         let level = self.upgrade.finalization.hold.level();
         let notes = Notes {
             window_dropped_ms: self.history.window_dropped_ms(),
+            protected_until_ms: self.history.protected_until_ms(),
             held_level: (level < FeatureLevel::CURRENT).then(|| level.number()),
         };
         let epoch_began_ms = self.history.origin().began_ms;

@@ -95,7 +95,7 @@ fn a_kept_time_has_all_its_blocks_and_stays_for_its_retention_time_unless_it_is_
                 4..7 => {
                     it.world.command(Command::Keep(Keep {
                         duration_ms: below(2) * 8_000,
-                        kept_since_ms: None,
+                        ..Keep::default()
                     }));
                     it.world.release(&original());
                 }
