@@ -246,7 +246,11 @@ fn compare(piece: usize, stored: &[u8], computed: &[u8]) -> Result<(), ChecksumE
     if stored == computed {
         return Ok(());
     }
-    Err(ChecksumError::Mismatch { piece, stored: hex(stored), computed: hex(computed) })
+    Err(ChecksumError::Mismatch {
+        piece,
+        stored: hex::encode(stored),
+        computed: hex::encode(computed),
+    })
 }
 
 /// All sums share one allocation.
@@ -274,10 +278,6 @@ fn message(algorithm: Algorithm, bytes_per_checksum: u32, checksums: Vec<Bytes>)
 
 fn effective(bytes_per_checksum: u32) -> u32 {
     if bytes_per_checksum == 0 { DEFAULT_BYTES_PER_CHECKSUM } else { bytes_per_checksum }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use hdds_proto::hdds::Uuid as UuidProto;
 use hdds_proto::security::symmetric::ManagedSecretKey;
 use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -118,9 +119,7 @@ impl SecretKey {
     /// Whether `signature` is this key's HMAC of `data`. The comparison takes constant time, to
     /// prevent timing attacks.
     pub fn verify(&self, data: &[u8], signature: &[u8]) -> bool {
-        let expected = self.sign(data);
-        expected.len() == signature.len()
-            && expected.iter().zip(signature).fold(0, |found, (a, b)| found | (a ^ b)) == 0
+        self.sign(data).ct_eq(signature).into()
     }
 
     /// Converts the key to the protobuf message that daemons exchange.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ozone_http::axum::http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
+use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
 use crate::reply::Failure;
@@ -76,8 +77,7 @@ pub fn new_token() -> Result<String, Failure> {
 
 /// Compares two tokens in constant time.
 fn is_equal(one: &str, other: &str) -> bool {
-    let difference = one.bytes().zip(other.bytes()).fold(0, |found, (a, b)| found | (a ^ b));
-    one.len() == other.len() && difference == 0
+    one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
 /// The token of a request; empty if it has none.

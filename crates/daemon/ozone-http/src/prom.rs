@@ -6,6 +6,7 @@ use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
 use http::{HeaderMap, StatusCode, header};
+use subtle::ConstantTimeEq;
 
 use crate::page::typed;
 use crate::{Daemon, HttpSettings};
@@ -48,8 +49,5 @@ fn allowed(token: Option<&str>, headers: &HeaderMap) -> bool {
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given = given.and_then(|value| value.strip_prefix("Bearer "));
     // Compare in constant time, so that timing does not leak the token.
-    given.is_some_and(|given| {
-        given.len() == token.len()
-            && given.bytes().zip(token.bytes()).fold(0, |all, (a, b)| all | (a ^ b)) == 0
-    })
+    given.is_some_and(|given| given.as_bytes().ct_eq(token.as_bytes()).into())
 }

@@ -6,6 +6,7 @@ mod text;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use subtle::ConstantTimeEq;
 
 use crate::{AuthError, Protection, Seal};
 use seal::{Cipher, Side};
@@ -197,7 +198,7 @@ fn malformed(what: &str) -> AuthError {
 
 /// Compares two byte strings in constant time, so that timing does not reveal where they differ.
 fn is_same(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |found, (a, b)| found | (a ^ b)) == 0
+    a.ct_eq(b).into()
 }
 
 /// The client side of a DIGEST-MD5 negotiation.

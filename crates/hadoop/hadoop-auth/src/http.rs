@@ -7,6 +7,7 @@ use dns_lookup::AddrInfoHints;
 use hmac::{Hmac, KeyInit, Mac};
 use krb5::spnego::SpnegoAcceptor;
 use sha2::Sha256;
+use subtle::ConstantTimeEq;
 
 use crate::{Acceptor, AuthError, Login};
 
@@ -157,9 +158,7 @@ impl CookieSigner {
     pub fn read(&self, value: &str, now_ms: u64) -> Option<(String, String)> {
         let (text, signature) = value.trim_matches('"').rsplit_once("&s=")?;
         let expected = self.signature(text);
-        let is_same = expected.len() == signature.len()
-            && expected.bytes().zip(signature.bytes()).fold(0, |found, (a, b)| found | (a ^ b))
-                == 0;
+        let is_same = bool::from(expected.as_bytes().ct_eq(signature.as_bytes()));
         let find =
             |key: &str| text.split('&').find_map(|part| part.strip_prefix(key)?.strip_prefix('='));
         let is_valid = is_same

@@ -20,6 +20,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use ozone_config::{ConfigError, Configuration};
 use parking_lot::Mutex;
 use sha2::Sha256;
+use subtle::ConstantTimeEq;
 
 use crate::AuthError;
 
@@ -323,8 +324,7 @@ impl Keys {
         let listed = listed.filter(|key| self.cluster.is_empty() && key.id == claim.key_id);
         let key = listed.cloned().or_else(|| self.derived_key(&claim))?;
         let password = key.password(&identifier, purpose);
-        let is_right = given.len() == password.len()
-            && given.iter().zip(&password).fold(0, |found, (a, b)| found | (a ^ b)) == 0;
+        let is_right = bool::from(given.ct_eq(&password));
         let is_fresh = now().abs_diff(claim.time_seconds) <= HEADER_LIFE.as_secs();
         (is_right && is_fresh).then(|| claim.principal.to_owned())
     }

@@ -36,7 +36,8 @@ impl ResolvedPath {
             return Self::Root;
         }
         if first == TMP {
-            let bucket = if settings.shared_tmp { TMP.to_owned() } else { hex(&Md5::digest(user)) };
+            let bucket =
+                if settings.shared_tmp { TMP.to_owned() } else { hex::encode(Md5::digest(user)) };
             return Self::Key {
                 volume: TMP.to_owned(),
                 bucket,
@@ -70,10 +71,6 @@ impl ResolvedPath {
         };
         ids(self) == ids(other)
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Rejects a relative path, or one with `.`, `..` or a colon in a component

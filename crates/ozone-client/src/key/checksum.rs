@@ -66,7 +66,7 @@ pub struct FileChecksum {
 impl FileChecksum {
     /// The value in hexadecimal, lower case.
     pub fn hex(&self) -> String {
-        self.bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&self.bytes)
     }
 
     /// Returns the bytes as Java's `FileChecksum.getBytes` does, which pads an MD5 checksum with

@@ -55,20 +55,19 @@ fn mac<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn a_signing_key_is_that_of_the_example_of_aws() {
         let secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
         let key = SigningKey::derive(secret, "20120215", "us-east-1", "iam").into_bytes();
-        assert_eq!(hex(&key), "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d");
+        assert_eq!(
+            hex::encode(key),
+            "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d"
+        );
     }
 
     #[test]
     fn a_signature_of_version_2_is_the_hmac_of_rfc_2202() {
         let signature = sign_v2("Jefe", "what do ya want for nothing?");
-        assert_eq!(hex(&signature), "effcdf6ae5eb2fa2d27416d5f184df9c259a7c79");
+        assert_eq!(hex::encode(signature), "effcdf6ae5eb2fa2d27416d5f184df9c259a7c79");
     }
 }

@@ -10,17 +10,10 @@ use super::WebHdfsRequest;
 use super::call::invalid;
 use crate::exception::{Class, Result};
 
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Decodes the value of an extended attribute: quoted text, `0x` and hex, `0s` and base64, or plain text.
 fn decode_value(text: &str) -> Option<Vec<u8>> {
     match text.split_at_checked(2) {
-        Some(("0x" | "0X", hex)) => (0..hex.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())
-            .collect(),
+        Some(("0x" | "0X", digits)) => hex::decode(digits).ok(),
         Some(("0s" | "0S", base64)) => STANDARD.decode(base64).ok(),
         _ => {
             Some(text.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(text).into())
@@ -61,7 +54,7 @@ impl WebHdfsRequest {
         let encode: fn(&[u8]) -> String =
             match &*self.text("encoding").unwrap_or("text").to_ascii_lowercase() {
                 "text" => |it| format!("\"{}\"", String::from_utf8_lossy(it)),
-                "hex" => |it| format!("0x{}", hex(it)),
+                "hex" => |it| format!("0x{}", hex::encode(it)),
                 "base64" => |it| format!("0s{}", STANDARD.encode(it)),
                 other => return Err(invalid("encoding", other, "text, hex or base64")),
             };

@@ -8,7 +8,6 @@ use ozone_http::axum::http::request::Parts;
 use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use super::attributes::hex;
 use super::call::invalid;
 use super::{WebHdfsRequest, blocks, directories};
 use crate::checksum;
@@ -144,7 +143,7 @@ pub async fn read(
         "GETFILECHECKSUM" => {
             let (algorithm, bytes) =
                 checksum::of_file(&namespace.open(path).await?, namespace.block_bytes).await?;
-            json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex(&bytes), "length": bytes.len()}})
+            json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex::encode(&bytes), "length": bytes.len()}})
         }
         "GETHOMEDIRECTORY" => json!({"Path": format!("/user/{}", namespace.user())}),
         "GETTRASHROOT" => json!({"Path": namespace.trash_root(path).await?}),

@@ -17,6 +17,7 @@ use http::request::Parts;
 use s3_signature::{ALGORITHM, Scope, TIME_FORMAT, string_to_sign};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
 
 use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_query, scope};
 use crate::http::query;
@@ -288,10 +289,7 @@ impl Signed {
             Kind::V2 => STANDARD.decode(&self.signature).ok(),
         };
         // Compare in constant time, so that timing reveals nothing about the expected signature.
-        given.is_some_and(|given| {
-            given.len() == right.len()
-                && given.iter().zip(right).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
-        })
+        given.is_some_and(|given| given.ct_eq(right).into())
     }
 }
 

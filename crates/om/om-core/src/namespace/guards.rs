@@ -5,11 +5,10 @@ use ozone_db::{CodecError, DbError};
 use prost::Message;
 
 use crate::namespace::Namespace;
-use crate::namespace::derived::rows::{from_hex, to_hex};
 use crate::rows::tables::{ALL, GUARDS_KEY, META_SLOT};
 
 pub(crate) fn decode(row: Option<&[u8]>) -> Result<Guards, DbError> {
-    let bytes = str::from_utf8(row.unwrap_or_default()).ok().and_then(from_hex);
+    let bytes = hex::decode(row.unwrap_or_default()).ok();
     bytes.and_then(|bytes| Guards::decode(&*bytes).ok()).ok_or_else(|| DbError::Codec {
         table: ALL[META_SLOT],
         key: GUARDS_KEY.escape_ascii().to_string(),
@@ -30,7 +29,7 @@ impl Namespace<'_> {
     }
 
     pub(crate) fn put_guards(&mut self, guards: &Guards) {
-        self.put_bytes(META_SLOT, GUARDS_KEY, Some(to_hex(&guards.encode_to_vec()).into()));
+        self.put_bytes(META_SLOT, GUARDS_KEY, Some(hex::encode(guards.encode_to_vec()).into()));
     }
 
     /// Whether the buckets of this volume belong to a single account. A tenant is an account of its own.

@@ -13,7 +13,6 @@ use super::{groups, invalid, keys, policies, providers, require, roles};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::derived::rows::to_hex;
 use crate::rows::tables::IDENTITY;
 use crate::rules::identities::{self, DELETED_ROLE, PROVIDER, ROLE, named_policies};
 use crate::rules::rights::users;
@@ -209,7 +208,7 @@ fn sign(
             }
         };
         signature = Some(match (signature, &signing.text) {
-            (Some(before), _) => sign_v2(&secret, &to_hex(&before)),
+            (Some(before), _) => sign_v2(&secret, &hex::encode(before)),
             (None, Some(text)) => sign_v2(&secret, text),
             (None, None) => {
                 SigningKey::derive(&secret, &signing.day, &signing.region, &signing.service)

@@ -11,7 +11,6 @@ use ozone_db::DbError;
 use super::rejected;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::derived::rows::to_hex;
 use crate::rows::tables::META_SLOT;
 
 pub(crate) const PREFIX: &str = "#CANCELLED/";
@@ -22,7 +21,7 @@ const KEPT_AFTER_EXPIRY_MS: u64 = 86_400_000;
 const REMOVED_MAX: usize = 16;
 
 fn row(expiry: u64, digest: &[u8]) -> String {
-    format!("{PREFIX}{expiry:020}/{}", to_hex(digest))
+    format!("{PREFIX}{expiry:020}/{}", hex::encode(digest))
 }
 
 pub(crate) fn prepare(token: &mut Token, now: u64) -> Result<(), Failure> {

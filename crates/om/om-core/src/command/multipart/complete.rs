@@ -301,7 +301,7 @@ fn hash(named: &[Part], known: &[PartKeyInfo]) -> String {
             None => digest.update(etag),
         }
     }
-    let hex: String = digest.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(digest.finalize());
     format!("{hex}-{}", named.len())
 }
 

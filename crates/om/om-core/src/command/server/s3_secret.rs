@@ -57,7 +57,7 @@ pub(crate) fn check_caller(
 /// Generates a random secret of 64 hexadecimal digits for an access id.
 pub(crate) fn draw(caller: &Caller<'_>, access_id: &str) -> UpdateGetS3SecretRequest {
     let digest = Sha256::digest((caller.random)());
-    let aws_secret = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let aws_secret = hex::encode(digest);
     UpdateGetS3SecretRequest { kerberos_id: access_id.to_owned(), aws_secret }
 }
 

@@ -5,6 +5,7 @@ use om_proto::{
     OmResponse, S3Authentication, S3Secret, SignForS3Request, SignForS3Response, Status,
 };
 use s3_signature::{SigningKey, sign_v2};
+use subtle::ConstantTimeEq;
 
 use crate::command::{Caller, Read, identity};
 use crate::error::Failure;
@@ -57,10 +58,9 @@ pub fn is_signed(
     };
     let key = SigningKey::derive(&secret.aws_secret, day, region, service);
     let expected = key.sign(signed.string_to_sign());
-    let expected: String = expected.iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = hex::encode(expected);
     let given = signed.signature().to_ascii_lowercase();
-    Ok(expected.len() == given.len()
-        && expected.bytes().zip(given.bytes()).fold(0, |found, (a, b)| found | (a ^ b)) == 0)
+    Ok(expected.as_bytes().ct_eq(given.as_bytes()).into())
 }
 
 pub(crate) fn read(
@@ -124,7 +124,7 @@ mod tests {
             text: None,
         };
         let key = sign(&secret, &request).unwrap();
-        let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(key);
         assert_eq!(hex, "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d");
         assert_eq!(sign(&secret, &SignForS3Request { day: None, ..request }), None);
     }

@@ -156,7 +156,7 @@ fn digest(level: FeatureLevel) -> String {
             }
         }
     }
-    digest.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest.finalize())
 }
 
 #[test]

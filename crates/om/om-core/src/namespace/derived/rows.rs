@@ -116,13 +116,3 @@ pub(crate) fn split_path_key(row: &[u8]) -> Option<(u64, u64, &[u8])> {
     let (bucket, parent) = (id()?, id()?);
     Some((bucket, parent, parts.next()?))
 }
-
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(byte).collect()
-}

@@ -4,7 +4,6 @@
 use ozone_db::{Batch, DbError, Store};
 
 use super::SOURCES;
-use super::rows::{from_hex, to_hex};
 use crate::namespace::cache::Applied;
 use crate::rows::tables;
 
@@ -59,9 +58,10 @@ impl Stamp {
         let applied = Applied::from_row(words.next()?.as_bytes())?;
         let rows: Option<Vec<u64>> = words.next()?.split(',').map(|it| it.parse().ok()).collect();
         let cursor = match words.next() {
-            Some(source) => {
-                Some(Cursor { source: source.parse().ok()?, after: from_hex(words.next()?)? })
-            }
+            Some(source) => Some(Cursor {
+                source: source.parse().ok()?,
+                after: hex::decode(words.next()?).ok()?,
+            }),
             None => None,
         };
         Some(Self { applied, rows: rows?.try_into().ok()?, cursor })
@@ -69,7 +69,8 @@ impl Stamp {
 
     pub fn put(&self, batch: &mut Batch) {
         let rows = self.rows.map(|rows| rows.to_string()).join(",");
-        let cursor = self.cursor.as_ref().map(|it| format!(" {} {}", it.source, to_hex(&it.after)));
+        let cursor =
+            self.cursor.as_ref().map(|it| format!(" {} {}", it.source, hex::encode(&it.after)));
         let (applied, cursor) = (self.applied.to_row(), cursor.unwrap_or_default());
         batch.put(
             tables::ALL[tables::META_SLOT],

@@ -27,7 +27,7 @@ pub(super) fn keys(
     // Blacklists hold for administrators too.
     rights::check_list_all(ns, caller)?;
     let start = query.start_after.as_deref().unwrap_or_default();
-    let after = rows::from_hex(start).ok_or_else(|| {
+    let after = hex::decode(start).map_err(|_| {
         Failure::new(Status::InvalidRequest, "start_after must be the marker of a previous page")
     })?;
     let (container, mut page) = (query.container.to_be_bytes(), ContainerKeys::default());
@@ -37,7 +37,7 @@ pub(super) fn keys(
     ns.cache().store().visit(CONTAINER_TABLE, Range::after(&from), &mut |row, _| {
         let Some(entry) = row.strip_prefix(&container) else { return ControlFlow::Break(()) };
         if entries.len() == limit || bytes > PAGE_BYTES_MAX {
-            page.next = entries.last().map(|last: &Vec<u8>| rows::to_hex(last));
+            page.next = entries.last().map(hex::encode::<&Vec<u8>>);
             return ControlFlow::Break(());
         }
         bytes += entry.len();
