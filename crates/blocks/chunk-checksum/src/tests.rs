@@ -17,7 +17,7 @@ fn crc32_of_hello_is_what_the_java_client_sends() {
 
 #[test]
 fn the_published_check_values_hold() {
-    let of = |algorithm| hex(&compute(algorithm, 1024, b"123456789").checksums[0]);
+    let of = |algorithm| hex::encode(&compute(algorithm, 1024, b"123456789").checksums[0]);
     assert_eq!(of(Algorithm::Crc32), "cbf43926");
     assert_eq!(of(Algorithm::Crc32c), "e3069283");
     assert_eq!(of(Algorithm::Md5), "25f9e794323b453885f5181f1b624d0b");

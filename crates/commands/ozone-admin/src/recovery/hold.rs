@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fsck::FsckError;
-use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Hold, Keep, RequestHold, Response};
+use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Keep, RequestHold, Response};
 use om_proto::archive;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
