@@ -72,7 +72,7 @@ def test_every_difference_is_explained(
     """`strict` has ACLs, hsync and LEGACY buckets with directories; `releases` has the requests of older clients."""
     option = pytestconfig.option
     if option.om_random_steps:
-        run = {"OM_RANDOM_SEED": str(seed), "OM_RANDOM_STEPS": str(option.om_random_steps), "OM_RANDOM_SECONDS": str(option.om_random_seconds)}
+        run = {"SEEDS": f"{seed}+{option.om_random_seconds}s", "OM_RANDOM_STEPS": str(option.om_random_steps)}
         assert send(program, "side_by_side_at_random", start_both(clusters, request_set, RANDOM_SETTINGS) | run).returncode == 0
         return
     counts = COUNTS.search(send(program, "side_by_side", start_both(clusters, request_set, {}) | {"OM_ANSWERS_TO": str(clusters.root)}).stdout)

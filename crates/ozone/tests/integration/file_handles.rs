@@ -31,8 +31,8 @@ async fn expect(fs: &OzoneFileSystem, path: &str, data: &[u8], offset: usize) {
 
 #[tokio::test]
 async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = seeded::only().unwrap_or_else(rand::random);
+    println!("SEEDS={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let (_cluster, fs) = start();
 

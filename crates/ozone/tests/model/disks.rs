@@ -127,10 +127,9 @@ async fn run(cluster: &Testbed, seed: u64) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_api_corrupts_a_block_volume_in_use() {
     let cluster = Testbed::start().await.unwrap();
-    let first = crate::setting("MODEL_SEED").unwrap_or(0);
-    for seed in first..first + crate::setting("MODEL_RUNS").unwrap_or(9) {
+    for seed in seeded::seeds(0..9) {
         Box::pin(run(&cluster, seed))
             .await
-            .unwrap_or_else(|error| panic!("MODEL_SEED={seed}: {error:#}"));
+            .unwrap_or_else(|error| panic!("SEEDS={seed}: {error:#}"));
     }
 }

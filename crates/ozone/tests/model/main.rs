@@ -136,13 +136,9 @@ fn report(seed: u64, run: &Run, difference: &Difference) -> String {
     let Run { layout, has_object_lock, limit, .. } = run;
     let lines = policies.chain(steps).collect::<Vec<_>>().join("\n");
     format!(
-        "MODEL_SEED={seed}: {layout:?}, Object Lock: {has_object_lock}\n  limit: {limit:?}\n{lines}\n{:#}\n",
+        "SEEDS={seed}: {layout:?}, Object Lock: {has_object_lock}\n  limit: {limit:?}\n{lines}\n{:#}\n",
         difference.error
     )
-}
-
-fn setting(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|value| value.parse().expect(name))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,8 +153,8 @@ async fn every_regression_run_agrees_with_the_model() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
-    let (cluster, first) = (Testbed::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
-    for seed in first..first + setting("MODEL_RUNS").unwrap_or(5) {
+    let cluster = Testbed::start().await.unwrap();
+    for seed in seeded::seeds(0..5) {
         let (mut run, datanode) = (generate::run(seed), format!("dn{}", 1 + seed % 5));
         // These write erasure-coded keys or a single replica, which need every datanode.
         run.steps.retain(|step| {
@@ -171,18 +167,16 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
                 Box::pin(cluster.local().switch(&datanode, index == 24)).await.unwrap();
             }
             let taken = Box::pin(take_step(&mut session, &mut model, step)).await;
-            taken.unwrap_or_else(|error| {
-                panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}")
-            });
+            taken.unwrap_or_else(|error| panic!("SEEDS={seed}: step {index}, {step:?}: {error:#}"));
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
-    let (cluster, first) = (Testbed::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
+    let cluster = Testbed::start().await.unwrap();
     let mut runs = Vec::new();
-    for seed in first..first + setting("MODEL_RUNS").unwrap_or(CONCURRENT_RUNS as u64) {
+    for seed in seeded::seeds(0..CONCURRENT_RUNS as u64).take(CONCURRENT_RUNS) {
         let run = generate::run(seed);
         runs.push((seed, Session::open(&cluster, &run).await.unwrap(), Model::new(&run), run));
     }
@@ -192,12 +186,11 @@ async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
         }
         let continuing = runs.iter_mut().map(async |(seed, session, model, run)| {
             let compared = Box::pin(session.compare(&Model::new(run), model, 0)).await;
-            compared
-                .unwrap_or_else(|error| panic!("MODEL_SEED={seed}: before {steps:?}: {error:#}"));
+            compared.unwrap_or_else(|error| panic!("SEEDS={seed}: before {steps:?}: {error:#}"));
             for (index, step) in run.steps.iter().enumerate().filter(|(at, _)| steps.contains(at)) {
                 let taken = Box::pin(take_step(session, model, step)).await;
                 taken.unwrap_or_else(|error| {
-                    panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}")
+                    panic!("SEEDS={seed}: step {index}, {step:?}: {error:#}")
                 });
             }
             session.compare_usage().await.unwrap();
@@ -211,24 +204,15 @@ async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_api_agrees_with_the_model() {
-    let seconds = setting("MODEL_SECONDS").map(Duration::from_secs);
-    let first = setting("MODEL_SEED");
-    let runs = setting("MODEL_RUNS").unwrap_or(match (seconds, first) {
-        (Some(_), _) => u64::MAX,
-        (None, Some(_)) => 1,
-        (None, None) => 48,
-    });
     let cluster = &Testbed::start().await.unwrap();
-    let (first, began) = (first.unwrap_or(0), Instant::now());
-    println!("seeds from {first}");
-    let seeds = (first..first.saturating_add(runs))
-        .take_while(|_| seconds.is_none_or(|it| began.elapsed() < it));
-    let mut results = stream::iter(seeds)
+    let began = Instant::now();
+    let mut results = stream::iter(seeded::seeds(0..48))
         .map(|seed| async move { (seed, Box::pin(try_run(cluster, &generate::run(seed))).await) })
         .buffer_unordered(CONCURRENT_RUNS);
     let (mut count, mut failed) = (0, Vec::new());
-    let differences_max = setting("MODEL_DIFFERENCES").unwrap_or(1);
-    while (failed.len() as u64) < differences_max
+    let differences_max =
+        std::env::var("MODEL_DIFFERENCES").map_or(1, |count| count.parse().unwrap());
+    while failed.len() < differences_max
         && let Some((seed, result)) = results.next().await
     {
         count += 1;

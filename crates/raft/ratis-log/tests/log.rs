@@ -14,6 +14,7 @@ use ratis_proto::common::{
     LogEntryProto, RaftConfigurationProto, RaftPeerProto, StateMachineEntryProto,
     StateMachineLogEntryProto, log_entry_proto::LogEntryBody,
 };
+use seeded::{Random, seeds};
 use uuid::Uuid;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -484,18 +485,6 @@ fn logs_that_java_wrote_are_opened_and_continued() {
     }
 }
 
-/// A small generator, so that a failure can be repeated.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % bound as u64) as usize
-    }
-}
-
 #[test]
 fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_rejection() {
     let folder = tempfile::tempdir().unwrap();
@@ -506,23 +495,23 @@ fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_rejection() {
     let path = current(folder.path()).join("log_inprogress_0");
     let whole = fs::read(&path).unwrap();
     let (mut prefixes, mut rejections) = (0, 0);
-    for seed in 1..400_u64 {
-        let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    for seed in seeds(1..400) {
+        let mut random = Random::new(seed);
         let mut corrupt = whole.clone();
-        match random.below(4) {
+        match random.index(4) {
             0 => {
-                let at = random.below(corrupt.len());
-                corrupt[at] ^= 1 << random.below(8);
+                let at = random.index(corrupt.len());
+                corrupt[at] ^= 1 << random.index(8);
             }
-            1 => corrupt.truncate(random.below(corrupt.len())),
+            1 => corrupt.truncate(random.index(corrupt.len())),
             2 => {
-                let at = random.below(corrupt.len());
-                let end = (at + random.below(2_000)).min(corrupt.len());
+                let at = random.index(corrupt.len());
+                let end = (at + random.index(2_000)).min(corrupt.len());
                 corrupt[at..end].fill(0);
             }
             _ => {
-                let at = random.below(corrupt.len());
-                let noise: Vec<u8> = (0..50).map(|_| random.below(256) as u8).collect();
+                let at = random.index(corrupt.len());
+                let noise: Vec<u8> = (0..50).map(|_| random.index(256) as u8).collect();
                 corrupt.splice(at.., noise);
             }
         }

@@ -38,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("workspace-features", &[]),
     ("benches", &[]),
     ("lockstep", &[]),
+    ("seeded", &[]),
     ("simulation-client", &["hdds-types", "hdds-client", "ozone-client", "ozone-config"]),
     ("linearizability", &["ozone-client", "om-proto", "ozone-config"]),
     // frame

@@ -1,6 +1,4 @@
 //! Random writes, trims, flushes, snapshots, diffs, rollbacks, clones, takeovers, crashes, full datanodes and lost checkpoints, against a model of sectors.
-//!
-//! `DISK_MODEL_SEED=N` runs one seed, and `DISK_MODEL_RUNS=N` that many.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -373,10 +371,7 @@ async fn run(seed: u64) {
 
 #[test]
 fn what_was_flushed_reads_back_and_a_fenced_writer_changes_nothing() {
-    let number = |variable| std::env::var(variable).ok().map(|text| text.parse::<u64>().unwrap());
-    let runs = number("DISK_MODEL_RUNS").unwrap_or(30);
-    for seed in number("DISK_MODEL_SEED").map_or(0..runs, |seed| seed..seed + 1) {
-        println!("DISK_MODEL_SEED={seed}");
+    for seed in seeded::seeds(0..30) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_time().start_paused(true).build().unwrap().block_on(run(seed));
     }

@@ -1,7 +1,6 @@
 //! Readers keep their block tokens while files change, replicas move and the Ozone Manager is away.
 //!
 //! A reader gets only the bytes that its file had when it was opened. It gets all of them, without a pause, wherever [`Reason`] says so.
-//! `SEED=N` runs one seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -193,10 +192,8 @@ impl Run {
 
 #[tokio::test(start_paused = true)]
 async fn a_reader_gets_no_wrong_bytes_and_succeeds_while_its_data_can_be_found() {
-    let only = std::env::var("SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     let mut reasons = BTreeSet::new();
-    for seed in only.map_or(0..SEEDS, |seed| seed..seed + 1) {
-        println!("SEED={seed}");
+    for seed in seeded::seeds(0..SEEDS) {
         let mut run = Run::new(seed);
         for _ in 0..STEPS {
             match run.rng.random_range(0..10) {
@@ -206,5 +203,5 @@ async fn a_reader_gets_no_wrong_bytes_and_succeeds_while_its_data_can_be_found()
             }
         }
     }
-    assert!(only.is_some() || reasons.len() == 4, "the seeds cover only {reasons:?}");
+    assert!(seeded::only().is_some() || reasons.len() == 4, "the seeds cover only {reasons:?}");
 }

@@ -385,9 +385,7 @@ fn a_replica_that_never_had_a_block_does_not_make_an_offline_container_empty() {
 #[test]
 fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() {
     const RACKS: [&str; 10] = ["/a", "/a", "/a", "/a", "/b", "/b", "/b", "/c", "/c", "/c"];
-    let runs = std::env::var("RUNS").map_or(60, |runs| runs.parse().unwrap());
-    for seed in 0..runs {
-        println!("seed {seed}");
+    for seed in seeded::seeds(0..60) {
         let (mut world, mut rng) = (with_container(&RACKS), Rng::new(seed));
         let mut disks: BTreeMap<u8, (u8, State)> =
             (1..=5).map(|n| (n, (n, State::Closed))).collect();

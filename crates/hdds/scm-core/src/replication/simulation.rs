@@ -1,9 +1,6 @@
 //! Simulates clusters that lose datanodes, replicas and messages, in virtual time. It checks that
 //! SCM never deletes the last good replica, and that every container is fully replicated in the
 //! end.
-//!
-//! * `SEED=n` replays one run.
-//! * `RUNS=n` sets the number of runs (default [`RUNS`]).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -503,20 +500,13 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     Err(format!("seed {seed}: {complaints:#?}\n{trace}"))
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|number| number.parse().ok())
-}
-
 #[test]
 fn nothing_is_lost_that_others_have_and_every_container_gets_its_copies_again() {
-    let only = number("SEED");
-    let first = only.unwrap_or(0);
-    let end = only.map_or(number("RUNS").unwrap_or(RUNS), |seed| seed + 1);
-    for seed in first..end {
+    for seed in seeded::seeds(0..RUNS) {
         match std::panic::catch_unwind(|| run(seed, None)) {
             Ok(Ok(())) => {}
             Ok(Err(report)) => panic!("{report}"),
-            Err(_) => panic!("SEED={seed} repeats it"),
+            Err(_) => panic!("SEEDS={seed} repeats it"),
         }
     }
 }

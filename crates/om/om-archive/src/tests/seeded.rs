@@ -1,4 +1,4 @@
-//! Random faults against the promises of the archive. `ARCHIVE_SEEDS=FIRST..END` runs other seeds.
+//! Random faults against the promises of the archive.
 
 use std::fs;
 use std::time::Duration;
@@ -175,10 +175,7 @@ async fn run(seed: u64) {
 
 #[test]
 fn a_total_loss_at_any_moment_brings_back_a_true_state_that_names_no_freed_block() {
-    let seeds = std::env::var("ARCHIVE_SEEDS").unwrap_or_else(|_| "0..30".to_owned());
-    let (first, end) = seeds.split_once("..").unwrap();
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
-        println!("seed {seed}");
+    for seed in seeded::seeds(0..30) {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.unwrap().block_on(Box::pin(run(seed)));

@@ -1,6 +1,8 @@
 //! The cluster of `tests/bench/run multi-raft` in virtual time, around the real pool: 8 datanodes with 10 disks, and 16 pipelines of different
 //! speeds with 5 containers each.
 
+use seeded::Random;
+
 use super::*;
 use crate::outstanding::Writer;
 
@@ -16,15 +18,6 @@ const WRITER_RATE: f64 = 1.8 * MB as f64;
 const WARM_TICKS: u32 = 300;
 const MEASURED_TICKS: u32 = 900;
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.0 >> 33) as usize % bound
-    }
-}
-
 struct Cluster {
     random: Random,
     pipelines: Vec<Arc<Known>>,
@@ -37,13 +30,13 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut places: Vec<Vec<usize>> =
             (0..8).map(|node| (0..30).map(|at| node * 10 + at % 10).collect()).collect();
         let place = |container: usize| {
             [0, 1, 3].map(|offset| {
                 let free = &mut places[(container + offset) % 8];
-                free.swap_remove(random.below(free.len()))
+                free.swap_remove(random.index(free.len()))
             })
         };
         let disks = (0..CONTAINERS).map(place).collect();
@@ -53,7 +46,7 @@ impl Cluster {
         };
         Self {
             pipelines: (0..PIPELINES).map(pipeline).collect(),
-            speeds: (0..PIPELINES).map(|_| 0.6 + random.below(81) as f64 / 100.0).collect(),
+            speeds: (0..PIPELINES).map(|_| 0.6 + random.index(81) as f64 / 100.0).collect(),
             disks,
             dealt: [0; PIPELINES],
             random,
@@ -63,7 +56,7 @@ impl Cluster {
     /// Allocates a block as SCM does: from a random pipeline, with its containers in round-robin
     /// order.
     fn deal(&mut self) -> Allocated {
-        let pipeline = self.random.below(PIPELINES);
+        let pipeline = self.random.index(PIPELINES);
         self.dealt[pipeline] += 1;
         let container_id = ((pipeline + self.dealt[pipeline] * PIPELINES) % CONTAINERS) as i64;
         let local_id = self.dealt.iter().sum::<usize>() as i64;

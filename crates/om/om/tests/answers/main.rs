@@ -257,8 +257,7 @@ async fn clients_of_older_releases_get_the_answers_of_java_ozone() {
 /// Two servers of ours are not told apart, whatever each has flushed by then. Keeps the drawn requests in working order, too.
 async fn random_requests_to_ours(set: Set) {
     let (one, other) = (Own::start(set).await, Own::start(set).await);
-    let settings = random::Settings::read();
-    random::campaign(set, one.om.rpc_address(), other.om.rpc_address(), settings).await;
+    random::campaign(set, one.om.rpc_address(), other.om.rpc_address()).await;
     one.om.shutdown().await.unwrap();
     other.om.shutdown().await.unwrap();
 }
@@ -277,19 +276,18 @@ fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("set {name}"))
 }
 
-/// `OM_ANSWERS_SET=plain|strict|upgrade|releases OM_ANSWERS_GENUINE=HOST:PORT`, and see [`random::Settings`]. Without
+/// `OM_ANSWERS_SET=plain|strict|upgrade|releases OM_ANSWERS_GENUINE=HOST:PORT`, and `SEEDS` and `OM_RANDOM_STEPS`. Without
 /// `OM_ANSWERS_OURS=HOST:PORT` ours runs in this process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "asks two running servers, see tests/interop/test_side_by_side.py"]
 async fn side_by_side_at_random() {
     let set = Set::named(&variable("OM_ANSWERS_SET"));
     let java = variable("OM_ANSWERS_GENUINE").parse().expect("an address");
-    let settings = random::Settings::read();
     match std::env::var("OM_ANSWERS_OURS") {
-        Ok(ours) => random::campaign(set, java, ours.parse().expect("an address"), settings).await,
+        Ok(ours) => random::campaign(set, java, ours.parse().expect("an address")).await,
         Err(_) => {
             let own = Own::start(set).await;
-            random::campaign(set, java, own.om.rpc_address(), settings).await;
+            random::campaign(set, java, own.om.rpc_address()).await;
         }
     }
 }

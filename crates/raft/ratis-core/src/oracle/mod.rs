@@ -33,8 +33,6 @@
 //!
 //! Not compared: priorities (different rejection rules), membership changes (effective when
 //! appended, not when applied), snapshots (notified, not sent) and reads.
-//!
-//! `RAFT_ORACLE_SEED=n` replays one script, `RAFT_ORACLE_STEPS=n` sets the total number of steps.
 
 mod compare;
 mod script;
@@ -81,10 +79,6 @@ struct Tally {
     allowed: BTreeMap<Difference, u64>,
 }
 
-fn env(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|value| value.parse().ok())
-}
-
 fn run(seed: u64, tally: &mut Tally) {
     let mut script = Script::new(seed, None);
     for step in 0..STEPS_PER_SCRIPT {
@@ -92,7 +86,7 @@ fn run(seed: u64, tally: &mut Tally) {
             let history = script.history();
             panic!(
                 "{history}\nseed {seed}, step {step}: {difference}\n\
-                 replay: RAFT_ORACLE_SEED={seed} cargo test -p ratis-core oracle"
+                 replay: SEEDS={seed} cargo test -p ratis-core oracle"
             );
         }
     }
@@ -102,12 +96,11 @@ fn run(seed: u64, tally: &mut Tally) {
 #[test]
 fn every_step_is_decided_as_the_oracle_decides_it() {
     let mut tally = Tally::default();
-    if let Some(seed) = env("RAFT_ORACLE_SEED") {
+    if let Some(seed) = seeded::only() {
         run(seed, &mut tally);
         return;
     }
-    let steps = env("RAFT_ORACLE_STEPS").unwrap_or(STEPS);
-    for seed in 0..steps.div_ceil(STEPS_PER_SCRIPT) {
+    for seed in seeded::seeds(0..STEPS.div_ceil(STEPS_PER_SCRIPT)) {
         run(seed, &mut tally);
     }
     println!(

@@ -11,13 +11,13 @@ use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, LogEntryProto, RaftConfigurationProto,
     RaftPeerProto, RequestVoteReplyProto, RequestVoteRequestProto, StateMachineLogEntryProto,
 };
+use seeded::Random;
 
 use super::twin::{Twin, entry, placed};
 use super::{Difference, Tally};
 use crate::bugs::Bug;
 use crate::core::RoleState;
 use crate::election::Phase;
-use crate::sim::rng::Rng;
 use crate::types::{HardState, TermIndex, from_wire, last_from_wire};
 use crate::{Core, Effect, Message, PeerId, Recovered, Reply, ReplyTo, RequestId, Settings};
 
@@ -55,7 +55,7 @@ struct Travelling {
 }
 
 pub(super) struct Script {
-    rng: Rng,
+    rng: Random,
     now: u64,
     pre_vote: bool,
     bug: Option<Bug>,
@@ -83,7 +83,7 @@ fn place(at: Option<&ratis_proto::common::TermIndexProto>) -> Option<TermIndex> 
 
 impl Script {
     pub(super) fn new(seed: u64, bug: Option<Bug>) -> Self {
-        let mut rng = Rng::new(seed);
+        let mut rng = crate::sim::generator(seed);
         let nodes = *rng.pick(&[1, 2, 3, 3, 3, 4, 5, 5]).unwrap_or(&3);
         let nodes = usize::try_from(nodes).unwrap_or(3);
         let pre_vote = rng.chance(600);
@@ -129,7 +129,7 @@ impl Script {
             append_outstanding_max: 4,
             append_entries_max: 3,
             pre_vote: self.pre_vote,
-            ..Settings::new(id(node), Bytes::from_static(b"group"), self.rng.next())
+            ..Settings::new(id(node), Bytes::from_static(b"group"), self.rng.number())
         };
         let mut core = Core::new(settings, Recovered { configuration, ..recovered }, self.now);
         core.planted = self.bug;
@@ -168,11 +168,11 @@ impl Script {
 
     pub(super) fn step(&mut self) -> Result<(), String> {
         self.tally.steps += 1;
-        let node = self.rng.below(self.members.len());
+        let node = self.rng.index(self.members.len());
         match self.rng.range(0, 99) {
             0..=49 => self.deliver()?,
             50..=54 => {
-                let lost = self.rng.below(self.travelling.len());
+                let lost = self.rng.index(self.travelling.len());
                 if lost < self.travelling.len() {
                     self.travelling.swap_remove(lost);
                 }
@@ -205,7 +205,7 @@ impl Script {
             return Ok(());
         }
         // Mostly in order.
-        let at = if self.rng.chance(800) { 0 } else { self.rng.below(self.travelling.len()) };
+        let at = if self.rng.chance(800) { 0 } else { self.rng.index(self.travelling.len()) };
         let Travelling { from, to, life, packet } = self.travelling.remove(at);
         if self.is_cut_off(from) || self.is_cut_off(to) {
             return Ok(());
@@ -267,7 +267,7 @@ impl Script {
     }
 
     fn transfer(&mut self, node: usize) -> Result<(), String> {
-        let to = id(self.rng.below(self.members.len()));
+        let to = id(self.rng.index(self.members.len()));
         if to != id(node) {
             self.input(node, |core, now| {
                 let _ = core.transfer(now, RequestId(1), Some(to), 100);

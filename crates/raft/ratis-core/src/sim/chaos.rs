@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use ratis_log::files::Change;
 use ratis_proto::common::{RaftConfigurationProto, RaftPeerProto, StateMachineLogEntryProto};
+use seeded::Random;
 
 use super::node::Machine;
-use super::rng::Rng;
 use super::world::{Event, World, id, node_of, peer, trace};
 use crate::bugs::Bug;
 use crate::types::{HardState, TermIndex};
@@ -58,7 +58,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(rng: &mut Rng) -> Self {
+    pub(crate) fn new(rng: &mut Random) -> Self {
         let members =
             usize::try_from(*rng.pick(&[1, 2, 3, 3, 3, 3, 4, 5, 5]).unwrap_or(&3)).unwrap_or(3);
         let changing = rng.chance(400);
@@ -67,7 +67,7 @@ impl Plan {
         let nodes = members + spare + usize::from(listener);
         let ranked = rng.chance(300);
         let often =
-            |rng: &mut Rng, chance, max| if rng.chance(chance) { rng.range(1, max) } else { 0 };
+            |rng: &mut Random, chance, max| if rng.chance(chance) { rng.range(1, max) } else { 0 };
         let plan = Self {
             nodes,
             members,
@@ -258,7 +258,7 @@ impl World {
     }
 
     fn propose(&mut self, node: usize, call_id: u64) -> Result<(), String> {
-        let bytes = self.rng.below(120);
+        let bytes = self.rng.index(120);
         let entry = StateMachineLogEntryProto {
             log_data: Bytes::from(vec![7; bytes]),
             call_id,

@@ -18,8 +18,8 @@ use prost::Message as _;
 use ratis_log::folder::{Folder, WritableFile};
 use ratis_log::format::{self, Frame};
 use ratis_proto::common::LogEntryProto;
+use seeded::Random;
 
-use super::rng::Rng;
 use crate::bugs::Bug;
 use crate::types::TermIndex;
 
@@ -83,7 +83,7 @@ impl File {
         self.cut = false;
     }
 
-    fn power_cut(&mut self, rng: &mut Rng) {
+    fn power_cut(&mut self, rng: &mut Random) {
         match rng.range(0, 4) {
             0 => {}
             1 => self.platter.clone_from(&self.cache),
@@ -98,11 +98,11 @@ impl File {
     }
 
     /// Simulates a torn write: persists a prefix of the unsynced writes, the last one only in part.
-    fn tear(&mut self, rng: &mut Rng, garbled: bool) {
-        let whole = rng.below(self.writes.len() + 1);
+    fn tear(&mut self, rng: &mut Random, garbled: bool) {
+        let whole = rng.index(self.writes.len() + 1);
         for (at, (offset, bytes)) in self.writes.iter().enumerate().take(whole + 1) {
             let torn = at == whole;
-            let bytes = if torn { &bytes[..rng.below(bytes.len() + 1)] } else { bytes.as_slice() };
+            let bytes = if torn { &bytes[..rng.index(bytes.len() + 1)] } else { bytes.as_slice() };
             let end = offset + bytes.len();
             grow(&mut self.platter, end);
             self.platter[*offset..end].copy_from_slice(bytes);
@@ -110,13 +110,13 @@ impl File {
                 // The rest of the sector is noise, so far as it was written to.
                 let until = end.next_multiple_of(SECTOR_BYTES).min(self.cache.len());
                 grow(&mut self.platter, until);
-                self.platter[end..until].fill_with(|| rng.next().to_le_bytes()[0]);
+                self.platter[end..until].fill_with(|| rng.number().to_le_bytes()[0]);
             }
         }
     }
 
     /// Simulates a power cut in which each sector independently keeps its old or new content.
-    fn lose_sectors(&mut self, rng: &mut Rng) {
+    fn lose_sectors(&mut self, rng: &mut Random) {
         if rng.chance(500) {
             grow(&mut self.platter, self.cache.len());
         }
@@ -150,7 +150,7 @@ struct State {
     synced_names: BTreeMap<String, u64>,
     renamings: Vec<Renaming>,
     last_file: u64,
-    rng: Rng,
+    rng: Random,
     /// The number of operations left before a simulated power failure.
     fuse: Option<u64>,
     /// Probability, per mille, that a modifying operation fails.
@@ -171,7 +171,7 @@ impl Disk {
             synced_names: BTreeMap::new(),
             renamings: Vec::new(),
             last_file: 0,
-            rng: Rng::new(seed),
+            rng: crate::sim::generator(seed),
             fuse: None,
             errors,
             failed: false,
@@ -225,7 +225,7 @@ impl Disk {
             file.power_cut(&mut state.rng);
         }
         // Directory changes are journaled, so a prefix of them survives.
-        let survive = state.rng.below(state.renamings.len() + 1);
+        let survive = state.rng.index(state.renamings.len() + 1);
         let forgotten = state.renamings.iter().position(|it| it.forgotten);
         let survive = survive.min(forgotten.unwrap_or(survive));
         if let Some(last) = survive.checked_sub(1) {

@@ -6,9 +6,6 @@
 //!           after every event the checks of `checks.rs` look at what happened
 //! ```
 //! A failing run names its seed and the last things that happened.
-//!
-//! * `RAFT_SIM_SEED=n` replays one run with its trace.
-//! * `RAFT_SIM_RUNS=n` sets the number of runs (default [`RUNS`]).
 
 mod chaos;
 mod checks;
@@ -17,7 +14,6 @@ mod disk;
 mod idle;
 mod net;
 mod node;
-pub(crate) mod rng;
 mod storage;
 mod traffic;
 mod world;
@@ -72,8 +68,9 @@ impl Summary {
     }
 }
 
-fn env(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|value| value.parse().ok())
+/// The generator of a run. Tests name seeds, so the scrambling must not change.
+pub(crate) fn generator(seed: u64) -> seeded::Random {
+    seeded::Random::new(seed.wrapping_mul(0x2545_F491_4F6C_DD1D) ^ 0x5851_F42D_4C95_7F2D)
 }
 
 /// Runs one simulation. An error describes the violated property.
@@ -102,24 +99,23 @@ fn explain(seed: u64, violation: &str) -> String {
     let trace = trace.unwrap_or_default();
     let tail = trace.len().saturating_sub(TRACE_LINES);
     format!(
-        "{violation}\n{}\nreplay: RAFT_SIM_SEED={seed} cargo test -p ratis-core sim\n",
+        "{violation}\n{}\nreplay: SEEDS={seed} cargo test -p ratis-core sim\n",
         trace[tail..].join("\n")
     )
 }
 
 #[test]
 fn groups_stay_safe_and_recover_under_faults() {
-    if let Some(seed) = env("RAFT_SIM_SEED") {
+    if let Some(seed) = seeded::only() {
         let mut trace = Some(Vec::new());
         let outcome = run(seed, None, &mut trace);
         println!("{}\n{outcome:?}", trace.unwrap_or_default().join("\n"));
         assert!(outcome.is_ok(), "seed {seed}");
         return;
     }
-    let first = env("RAFT_SIM_FIRST").unwrap_or(0);
-    let runs = env("RAFT_SIM_RUNS").unwrap_or(RUNS);
-    let mut total = Summary::default();
-    for seed in first..first + runs {
+    let (mut runs, mut total) = (0, Summary::default());
+    for seed in seeded::seeds(0..RUNS) {
+        runs += 1;
         match run(seed, None, &mut None) {
             Ok(summary) => total.add(summary),
             Err(violation) => panic!("{}", explain(seed, &format!("seed {seed}: {violation}"))),
@@ -177,7 +173,7 @@ fn a_match_index_that_stays_behind_in_an_idle_group_is_found() {
 #[test]
 #[ignore = "takes minutes"]
 fn planted_bugs_are_found() {
-    let only = env("RAFT_SIM_BUG").and_then(|at| usize::try_from(at).ok());
+    let only = std::env::var("RAFT_SIM_BUG").ok().map(|at| at.parse::<usize>().unwrap());
     let mut missed = Vec::new();
     for (at, bug) in Bug::ALL.into_iter().enumerate() {
         if only.is_some_and(|only| only != at) {

@@ -6,8 +6,8 @@ use ratis_proto::common::{
     AppendEntriesRequestProto, InstallSnapshotRequestProto, ReadIndexRequestProto,
     RequestVoteRequestProto, StartLeaderElectionRequestProto,
 };
+use seeded::Random;
 
-use super::rng::Rng;
 use crate::Reply;
 
 /// A request with its entries.
@@ -50,7 +50,7 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    pub(crate) fn new(rng: &mut Rng) -> Self {
+    pub(crate) fn new(rng: &mut Random) -> Self {
         let calm = rng.chance(300);
         Self {
             loss: if calm { 0 } else { rng.range(0, 200) },
@@ -77,7 +77,7 @@ impl Net {
     }
 
     /// Draws a message's delay in virtual milliseconds; a stray message takes up to 1500.
-    pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
+    pub(crate) fn delay(&self, rng: &mut Random) -> u64 {
         if rng.chance(self.stray) {
             return rng.range(self.delay_max, 1500);
         }
@@ -89,7 +89,7 @@ impl Net {
     }
 
     /// Splits the nodes into two camps, sometimes in one direction only.
-    pub(crate) fn partition(&mut self, nodes: usize, rng: &mut Rng) {
+    pub(crate) fn partition(&mut self, nodes: usize, rng: &mut Random) {
         self.cut.clear();
         let camps: Vec<bool> = (0..nodes).map(|_| rng.chance(500)).collect();
         let one_way = rng.chance(200);

@@ -8,6 +8,7 @@ use prost::Message as _;
 use ratis_log::files::Change;
 use ratis_proto::common::log_entry_proto::LogEntryBody;
 use ratis_proto::common::{LogEntryProto, RaftConfigurationProto, RaftPeerProto};
+use seeded::Random;
 
 use super::Summary;
 use super::chaos::Plan;
@@ -16,7 +17,6 @@ use super::describe;
 use super::disk::Disk;
 use super::net::{Net, Packet};
 use super::node::{Caller, Machine, Node};
-use super::rng::Rng;
 use crate::bugs::Bug;
 use crate::types::TermIndex;
 use crate::{Core, Effect, Outcome, PeerId, Role, Settings};
@@ -100,7 +100,7 @@ impl Ord for Scheduled {
 
 /// The complete state of one simulation run.
 pub(crate) struct World {
-    pub(crate) rng: Rng,
+    pub(crate) rng: Random,
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) net: Net,
@@ -155,7 +155,7 @@ pub(crate) use trace;
 
 impl World {
     pub(crate) fn new(seed: u64, bug: Option<Bug>) -> Self {
-        let mut rng = Rng::new(seed);
+        let mut rng = crate::sim::generator(seed);
         let plan = Plan::new(&mut rng);
         let net = Net::new(&mut rng);
         let members = plan.initial_conf();
@@ -171,7 +171,7 @@ impl World {
                     index: u64::MAX,
                     log_entry_body: Some(LogEntryBody::ConfigurationEntry(conf)),
                 };
-                let disk = Disk::new(rng.next(), plan.disk_errors, bug);
+                let disk = Disk::new(rng.number(), plan.disk_errors, bug);
                 disk.format(&conf);
                 Node::new(disk, conf, rng.range(0, 10_000))
             })
@@ -371,7 +371,7 @@ impl World {
             append_bytes_max: 200,
             staging_gap_max: 5,
             pre_vote: self.plan.pre_vote,
-            ..Settings::new(id(node), Bytes::from_static(b"group"), self.rng.next())
+            ..Settings::new(id(node), Bytes::from_static(b"group"), self.rng.number())
         };
         let now = self.clock(node);
         self.nodes[node].lose_memory();

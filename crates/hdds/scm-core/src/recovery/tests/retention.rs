@@ -73,13 +73,9 @@ fn an_expiry_spares_protected_backups_unless_it_names_them_and_a_preview_changes
 
 #[test]
 fn a_kept_time_has_all_its_blocks_and_stays_for_its_retention_time_unless_it_is_given_up() {
-    for seed in 0..200_u64 {
-        println!("seed {seed}");
-        let mut random = seed;
-        let mut below = |end: u64| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (random >> 33) % end
-        };
+    for seed in seeded::seeds(0..200) {
+        let mut random = seeded::Random::new(seed);
+        let mut below = |end| random.below(end);
         let (mut it, mut window_ms) = (Deleting::new(), 0);
         let (mut live, mut freed) = (Vec::new(), Vec::new());
         // Each past time, with the blocks of its keys and the time until which they must be kept.

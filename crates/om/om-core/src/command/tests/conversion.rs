@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use hdds_types::ReplicationConfig;
 use om_proto::conversion::{Count, Job, PROPERTY};
+use seeded::{Random, seeds};
 
-use super::model::Random;
 use super::open_keys::local_ids;
 use super::snapshots::cluster::{Cluster, delete_snapshot};
 use super::versions::{self, set_bucket};
@@ -277,10 +277,8 @@ fn a_copy_of_another_size_or_with_foreign_blocks_is_rejected() {
 /// Conversions in two slots, between writes, deletes, renames, cleanups and crashes. The size of a key identifies its data.
 #[test]
 fn no_interleaving_loses_a_write_or_leaks_a_block() {
-    let first = std::env::var("OM_MODEL_SEED").map_or(1, |seed| seed.parse().unwrap());
-    for seed in first..first + 40_u64 {
-        println!("seed {seed}");
-        let mut random = Random(seed);
+    for seed in seeds(1..41) {
+        let mut random = Random::new(seed);
         let mut om = match LAYOUTS.get(seed as usize % 4) {
             Some(layout) => Om::with_bucket(*layout),
             None => versions::with_versions(),

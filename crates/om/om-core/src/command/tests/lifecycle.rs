@@ -1,7 +1,7 @@
 use om_proto::s3::*;
 use s3_lifecycle::{DAY, PROPERTY, Rule, Rules};
+use seeded::{Random, seeds};
 
-use super::model::Random;
 use super::object_model::{rename_batch, set_times};
 use super::versions::{all, mark, put, removed, set_bucket, with_versions};
 use super::*;
@@ -137,9 +137,9 @@ fn over_years_with_crashes_a_version_outlives_its_lock_and_its_rules_and_no_more
         written: u64,
         replaced: u64,
     }
-    for seed in 0..3 {
-        println!("seed {seed}");
-        let (mut random, mut om, mut made) = (Random(seed), with_versions(), Vec::<Made>::new());
+    for seed in seeds(0..3) {
+        let (mut random, mut om, mut made) =
+            (Random::new(seed), with_versions(), Vec::<Made>::new());
         om.ok(set_bucket(&[(OBJECT_LOCK, &format!("Enabled COMPLIANCE {LOCKED} Days"))]));
         govern(
             &mut om,

@@ -2,10 +2,9 @@
 //! every kind of bucket, links, several writers at once, uploads, quotas, batches, services, crashes
 //! and restarts between; every listing and account compared after each step.
 //!
-//! `OM_MODEL_SEED` draws other runs (a failing one prints its seed), `OM_MODEL_STEPS` makes them longer;
-//! with `OM_MODEL_SECONDS`, runs of further seeds follow until the time is up.
+//! `OM_MODEL_STEPS` makes the runs longer.
 
-use std::time::{Duration, Instant};
+use seeded::{Random, seeds};
 
 use super::*;
 
@@ -26,19 +25,6 @@ const SEED: u64 = 20_261_121;
 const LOOK_INSIDE_EACH: u64 = 5;
 /// Rarely, because it flushes.
 const CHECK_USAGE_EACH: u64 = 25;
-
-pub(super) struct Random(pub u64);
-
-impl Random {
-    pub fn below(&mut self, limit: u64) -> u64 {
-        // SplitMix64.
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % limit
-    }
-}
 
 struct Run {
     subject: Subject,
@@ -83,7 +69,7 @@ impl Run {
         Self {
             subject,
             model: Model::new(kind),
-            random: Random(seed),
+            random: Random::new(seed),
             writers: Vec::new(),
             uploads: Vec::new(),
             trail: Vec::new(),
@@ -202,20 +188,10 @@ fn run(kind: Kind, seed: u64, steps: u64) {
 
 #[test]
 fn the_namespace_is_what_a_simple_model_says_in_every_layout() {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let steps = number("OM_MODEL_STEPS").unwrap_or(STEPS);
-    let budget = Duration::from_secs(number("OM_MODEL_SECONDS").unwrap_or(0));
-    let first = number("OM_MODEL_SEED").unwrap_or(SEED);
-    #[expect(clippy::disallowed_methods, reason = "limits the number of runs, and affects none")]
-    let begin = Instant::now();
-    for round in 0.. {
-        let seed = first.wrapping_add(round);
+    let steps = std::env::var("OM_MODEL_STEPS").map_or(STEPS, |steps| steps.parse().unwrap());
+    for seed in seeds(SEED..SEED + 1) {
         for kind in [Kind::Objects, Kind::Legacy, Kind::Paths, Kind::Tree] {
             run(kind, seed, steps);
-        }
-        eprintln!("{} runs of {steps} steps in four layouts, seeds from {first}", round + 1);
-        if begin.elapsed() >= budget {
-            break;
         }
     }
 }

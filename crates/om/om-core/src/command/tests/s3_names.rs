@@ -2,8 +2,8 @@
 
 use BucketLayoutProto::{FileSystemOptimized, ObjectStore};
 use om_proto::listing::set_delimiter;
+use seeded::{Random, seeds};
 
-use super::model::Random;
 use super::multipart::initiate;
 use super::*;
 
@@ -63,8 +63,8 @@ fn a_listing_of_versions_with_a_delimiter_returns_one_version_of_each_common_pre
 
 #[test]
 fn uploads_are_listed_by_name_in_pages_of_any_size() {
-    for seed in 0..20 {
-        let (mut om, mut random) = (Om::with_bucket(ObjectStore), Random(seed));
+    for seed in seeds(0..20) {
+        let (mut om, mut random) = (Om::with_bucket(ObjectStore), Random::new(seed));
         let mut all: Vec<(String, String)> = Vec::new();
         for _ in 0..40 {
             let length = 1 + random.below(4);

@@ -1,7 +1,7 @@
 use hdds_proto::hdds::KeyValue;
 use om_proto::s3::*;
+use seeded::{Random, seeds};
 
-use super::model::Random;
 use super::*;
 
 pub(super) fn set_bucket(pairs: &[(&str, &str)]) -> OmRequest {
@@ -350,9 +350,9 @@ impl Expected {
 
 #[test]
 fn versions_are_those_of_a_list_that_only_grows_at_its_top() {
-    for seed in 0..12 {
-        eprintln!("seed {seed}");
-        let (mut random, mut om) = (Random(seed), Om::with_bucket(BucketLayoutProto::ObjectStore));
+    for seed in seeds(0..12) {
+        let (mut random, mut om) =
+            (Random::new(seed), Om::with_bucket(BucketLayoutProto::ObjectStore));
         let mut expected = Expected { is_suspended: true, ..Expected::default() };
         for key in ["a", "a!", "b"] {
             om.put(key, 5);

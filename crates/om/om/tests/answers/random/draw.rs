@@ -1,9 +1,10 @@
 //! Draws the next request: from what was asked before, and what the genuine server said to it.
 
 use om_proto::{KeyArgs, OmRequest, OmResponse, Status};
+use seeded::Random;
 
 use super::memory::Memory;
-use super::words::Random;
+use super::words::Words;
 use crate::requests::{self, *};
 
 /// A request, once the server's own ids are known.
@@ -59,7 +60,7 @@ const LINKS: [BucketPath; 5] =
     [("b", "link"), ("b", "chain"), ("b", "nowhere"), ("b", "loop-a"), ("nosuch", "obs")];
 
 pub struct Draw {
-    pub random: Random,
+    pub random: Words,
     pub users: &'static [&'static str],
     pub opens: Vec<OpenKey>,
     pub uploads: Vec<Upload>,
@@ -98,7 +99,7 @@ pub fn is_normal(name: &str) -> bool {
 impl Draw {
     pub fn new(seed: u64, users: &'static [&'static str]) -> Self {
         Self {
-            random: Random(seed),
+            random: Words(Random::new(seed)),
             users,
             opens: Vec::new(),
             uploads: Vec::new(),
@@ -140,7 +141,7 @@ impl Draw {
     }
 
     fn any(&mut self) -> Make {
-        match self.random.below(100) {
+        match self.random.index(100) {
             0..=21 => self.open(),
             22..=29 => self.commit(),
             30 => self.allocate(),
@@ -184,7 +185,7 @@ impl Draw {
                 self.wrote(open.bucket_path, &open.key);
                 keep(&mut self.opens, open);
                 // Most writers come to an end at once.
-                if self.random.below(4) > 0 {
+                if self.random.index(4) > 0 {
                     self.count += 1;
                     let make = self.commit_last();
                     self.next = Some(Step { number: self.count, user, make, of: None });
@@ -214,7 +215,7 @@ impl Draw {
 
     /// Mostly a bucket; else a link or something missing.
     pub fn bucket_path(&mut self) -> BucketPath {
-        match self.random.below(12) {
+        match self.random.index(12) {
             0 => self.random.of(&LINKS),
             1 => self.random.of(&LINKS[..2]),
             _ => self.random.of(&BUCKETS),
@@ -223,9 +224,9 @@ impl Draw {
 
     /// A key that was written, or any other.
     pub fn target(&mut self) -> (BucketPath, String) {
-        if !self.names.is_empty() && self.random.below(5) < 3 {
-            let (bucket_path, name) = self.names[self.random.below(self.names.len())].clone();
-            return match self.random.below(8) {
+        if !self.names.is_empty() && self.random.index(5) < 3 {
+            let (bucket_path, name) = self.names[self.random.index(self.names.len())].clone();
+            return match self.random.index(8) {
                 0 => (
                     bucket_path,
                     name.rsplit_once('/').map_or(name.clone(), |(up, _)| up.to_owned()),

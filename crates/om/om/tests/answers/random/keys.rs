@@ -55,7 +55,7 @@ impl Draw {
             let (recursive, overwrite) = (!self.random.one_in(3), self.random.one_in(2));
             return Box::new(move |memory| create_file(memory.real(&args), recursive, overwrite));
         }
-        match self.random.below(20) {
+        match self.random.index(20) {
             0 => args.expected_data_generation = Some(self.random.of(&[0, 0, 17])),
             1 => args.expected_e_tag = Some(self.random.of(&["abc", "x", ""]).into()),
             2 => args.multipart_number = Some(1),
@@ -70,7 +70,7 @@ impl Draw {
         if self.generations.is_empty() {
             return about(args, create_key);
         }
-        let known = self.random.below(self.generations.len());
+        let known = self.random.index(self.generations.len());
         let (seen, bucket_path, key) = self.generations[known].clone();
         let (step, size) = (self.number(), args.data_size.unwrap_or(0));
         self.give(Gives::Open(OpenKey { step, bucket_path, key: key.clone(), size, part: None }));
@@ -97,7 +97,7 @@ impl Draw {
         if self.opens.is_empty() {
             return self.open();
         }
-        let chosen = self.random.below(self.opens.len());
+        let chosen = self.random.index(self.opens.len());
         // Asked twice now and then.
         let open = if self.random.one_in(6) {
             self.opens[chosen].clone()
@@ -119,7 +119,7 @@ impl Draw {
         let metadata =
             if self.random.one_in(8) { vec![pair("m", "n"), pair("ETag", "def")] } else { vec![] };
         let args = KeyArgs { data_size: reported, metadata, ..args(open.bucket_path, &key) };
-        let sync = match self.random.below(20) {
+        let sync = match self.random.index(20) {
             // After an hsync the genuine account counts the name again at each commit (`explained.tsv`): one in twenty.
             0 if self.random.one_in(2) => Some((true, false)),
             1 => Some((false, true)),
@@ -151,7 +151,7 @@ impl Draw {
         if self.opens.is_empty() {
             return self.open();
         }
-        let chosen = self.random.below(self.opens.len());
+        let chosen = self.random.index(self.opens.len());
         let open = self.opens[chosen].clone();
         self.opens[chosen].size += 10;
         self.asks_block_of(open.step);
@@ -239,11 +239,11 @@ impl Draw {
     pub(super) fn change(&mut self) -> Make {
         let (bucket_path, key) = self.target();
         let mut args = args(bucket_path, &key);
-        match self.random.below(6) {
+        match self.random.index(6) {
             0 | 1 => {
                 let tags = [("t", "1"), ("u", "2"), ("t", "3")];
                 args.tags =
-                    tags.iter().take(self.random.below(3)).map(|(k, v)| pair(k, v)).collect();
+                    tags.iter().take(self.random.index(3)).map(|(k, v)| pair(k, v)).collect();
                 about(args, |key_args| {
                     let body = PutObjectTaggingRequest { key_args };
                     request!(PutObjectTagging, put_object_tagging_request, body)
@@ -272,7 +272,7 @@ impl Draw {
             _ => (bucket_path, key),
         };
         if self.random.one_in(3) {
-            let (depth, count) = (self.random.below(3), self.random.limit().unsigned_abs());
+            let (depth, count) = (self.random.index(3), self.random.limit().unsigned_abs());
             return Box::new(move |memory| {
                 let volume = memory.volume(bucket_path.0);
                 let path = match depth {

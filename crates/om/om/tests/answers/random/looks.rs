@@ -17,7 +17,7 @@ impl Draw {
             multipart_number: if r.one_in(12) { Some(r.of(&[0, 1, 2])) } else { None },
             ..args(bucket_path, &key)
         };
-        match self.random.below(8) {
+        match self.random.index(8) {
             0 => about(args, lookup),
             1..=3 => {
                 // Files are told under the name that they were asked by, as it was spelled.
@@ -47,7 +47,7 @@ impl Draw {
         let folder = normalized(&folder);
         let recursive = self.random.one_in(4);
         let partial = self.random.one_in(6);
-        let start = match self.random.below(3) {
+        let start = match self.random.index(3) {
             0 if folder.is_empty() => start,
             0 => format!("{folder}/{start}"),
             _ => String::new(),
@@ -75,9 +75,9 @@ impl Draw {
             kind
         };
         let slash = if kind == ObjectType::Prefix && !self.random.one_in(10) { "/" } else { "" };
-        let texts: Vec<String> = (0..self.random.below(4)).map(|_| self.random.acl()).collect();
+        let texts: Vec<String> = (0..self.random.index(4)).map(|_| self.random.acl()).collect();
         let text = self.random.acl();
-        let verb = self.random.below(6);
+        let verb = self.random.index(6);
         Box::new(move |memory| {
             let volume = memory.volume(bucket_path.0);
             let path = match shape {

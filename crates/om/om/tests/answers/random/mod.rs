@@ -19,7 +19,7 @@ mod words;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use om_proto::{OmRequest, OmResponse};
 
@@ -36,26 +36,9 @@ const LINES_MAX: usize = 60;
 /// Everything is looked at after so many steps.
 const LOOK_EACH: usize = 10;
 
-/// What is asked how often.
-pub struct Settings {
-    /// `OM_RANDOM_SEED`: the first run's.
-    pub seed: u64,
-    /// `OM_RANDOM_STEPS` of one run.
-    pub steps: usize,
-    /// `OM_RANDOM_SECONDS`: runs of further seeds follow until the time is up.
-    pub budget: Duration,
-}
-
-impl Settings {
-    pub fn read() -> Self {
-        let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-        Self {
-            seed: number("OM_RANDOM_SEED").unwrap_or(20_261_121),
-            steps: usize::try_from(number("OM_RANDOM_STEPS").unwrap_or(200)).unwrap_or(usize::MAX),
-            budget: Duration::from_secs(number("OM_RANDOM_SECONDS").unwrap_or(0)),
-        }
-    }
-}
+const SEED: u64 = 20_261_121;
+/// The steps of one run, unless `OM_RANDOM_STEPS` gives another number.
+const STEPS: usize = 200;
 
 /// Two answers that differ.
 struct Difference {
@@ -369,8 +352,8 @@ impl Campaign {
 ///
 /// # Panics
 /// Answers differed, and `explained-random.tsv` has no reason.
-pub async fn campaign(set: Set, java: SocketAddr, ours: SocketAddr, settings: Settings) {
-    let begin = Instant::now();
+pub async fn campaign(set: Set, java: SocketAddr, ours: SocketAddr) {
+    let steps = std::env::var("OM_RANDOM_STEPS").map_or(STEPS, |steps| steps.parse().unwrap());
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     let strict = set == Set::Strict;
     let mut campaign = Campaign {
@@ -384,13 +367,10 @@ pub async fn campaign(set: Set, java: SocketAddr, ours: SocketAddr, settings: Se
         strict,
         name: format!("r{:x}", clock & 0xfff_ffff),
     };
-    for seed in settings.seed.. {
+    for seed in seeded::seeds(SEED..SEED + 1) {
         let ran = campaign.counts.steps;
-        campaign.run(seed, settings.steps).await;
+        campaign.run(seed, steps).await;
         println!("seed {seed}: {} steps with repetitions", campaign.counts.steps - ran);
-        if begin.elapsed() >= settings.budget {
-            break;
-        }
     }
     let Counts { steps, looks, equal, explained, found, parted, worlds } = campaign.counts;
     println!("| {} | answers |\n|---|---|", set.name());

@@ -10,7 +10,7 @@ use crate::requests::{self, *};
 impl Draw {
     /// A bucket with contents, a link, or one that comes and goes.
     fn any_bucket(&mut self) -> BucketPath {
-        match self.random.below(8) {
+        match self.random.index(8) {
             0 => ("b", "link"),
             1..=3 => (
                 self.random.of(&["a", "b"]),
@@ -22,7 +22,7 @@ impl Draw {
 
     pub(super) fn bucket(&mut self) -> Make {
         let bucket_path = self.any_bucket();
-        match self.random.below(10) {
+        match self.random.index(10) {
             0 | 1 => self.new_bucket(bucket_path),
             2 => {
                 // Those with contents stay: what a new one looks like depends on its request.
@@ -112,7 +112,7 @@ impl Draw {
         let name = self.random.of(&["a", "b", "c", "d", "Bad", "nosuch"]);
         let (bytes, names) = (self.random.quota(), self.random.quota());
         let owner = self.random.of(&["alice", "root", "bob"]);
-        match self.random.below(8) {
+        match self.random.index(8) {
             0 => {
                 let acls =
                     if self.random.one_in(3) { vec![acl(&self.random.acl())] } else { vec![] };

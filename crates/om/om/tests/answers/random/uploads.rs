@@ -13,9 +13,9 @@ impl Draw {
         if self.uploads.is_empty() || self.random.one_in(6) {
             return self.begin_upload();
         }
-        let chosen = self.random.below(self.uploads.len());
+        let chosen = self.random.index(self.uploads.len());
         let upload = self.uploads[chosen].clone();
-        match self.random.below(12) {
+        match self.random.index(12) {
             0..=5 => self.open_part(&upload),
             6 | 7 => self.complete_upload(upload),
             8 => self.list_parts_of(&upload),
@@ -110,7 +110,7 @@ impl Draw {
         }
         let mut parts = upload.parts.clone();
         parts.sort_unstable();
-        match self.random.below(10) {
+        match self.random.index(10) {
             0 => parts.reverse(),
             1 => parts.push(9),
             2 => drop(parts.pop()),
@@ -148,7 +148,7 @@ impl Draw {
     fn list_uploads_of(&mut self, upload: &Upload) -> Make {
         let bucket_path = upload.bucket_path;
         let prefix = self.random.prefix();
-        let after = match self.random.below(3) {
+        let after = match self.random.index(3) {
             0 => upload.key.clone(),
             1 => self.random.name(),
             _ => String::new(),

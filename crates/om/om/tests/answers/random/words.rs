@@ -1,29 +1,22 @@
-//! Random numbers, and names that meet each other.
+//! Random names that meet each other, and other random arguments.
 
-/// SplitMix64: one seed, one run.
-pub struct Random(pub u64);
+use std::ops::{Deref, DerefMut};
 
-impl Random {
-    pub fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % limit as u64).unwrap_or_default()
+use seeded::Random;
+
+pub struct Words(pub Random);
+
+impl Deref for Words {
+    type Target = Random;
+
+    fn deref(&self) -> &Random {
+        &self.0
     }
+}
 
-    /// True one time in `n`.
-    pub fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    pub fn of<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
-
-    /// A value, or none one time in `n`.
-    pub fn but_one_in<T>(&mut self, n: usize, value: T) -> Option<T> {
-        (!self.one_in(n)).then_some(value)
+impl DerefMut for Words {
+    fn deref_mut(&mut self) -> &mut Random {
+        &mut self.0
     }
 }
 
@@ -49,7 +42,7 @@ const STRANGE: [&str; 14] = [
     "a//",
 ];
 
-impl Random {
+impl Words {
     /// A name of one to three parts, as most users write them.
     pub fn clean_name(&mut self) -> String {
         let depth = self.of(&[1, 1, 2, 2, 2, 3]);
@@ -61,7 +54,7 @@ impl Random {
 
     /// Mostly a clean name; else one with odd slashes, or a strange one.
     pub fn name(&mut self) -> String {
-        match self.below(40) {
+        match self.index(40) {
             0 => format!("/{}", self.clean_name()),
             1 | 2 => format!("{}/", self.clean_name()),
             3 => self.of(&STRANGE).to_owned(),
@@ -72,7 +65,7 @@ impl Random {
 
     /// Where a listing begins: nothing, a name, or a part of one.
     pub fn prefix(&mut self) -> String {
-        match self.below(8) {
+        match self.index(8) {
             0..=2 => String::new(),
             3 => self.of(&PARTS).to_owned(),
             4 => format!("{}/", self.of(&PARTS)),
@@ -90,7 +83,7 @@ impl Random {
     /// Sizes of keys; most need one block.
     pub fn size(&mut self) -> u64 {
         const BLOCK: u64 = 256 << 20;
-        match self.below(30) {
+        match self.index(30) {
             0 => BLOCK,
             1 => BLOCK + 1,
             2 => 2 * BLOCK + 7,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use om_proto::identity::{Action, Attachment, Entry, Holder};
 use s3_policy::{AccessRequest, Policy, Verdict};
+use seeded::{Random, seeds};
 use serde_json::{Value, json};
 
 use super::{applied, empty};
@@ -16,33 +17,24 @@ const SECRETS: [&str; 2] = ["first secret", "second secret"];
 const ACTIONS: [&str; 2] = ["s3:GetObject", "s3:PutObject"];
 const OBJECTS: [&str; 2] = ["arn:aws:s3:::data/a", "arn:aws:s3:::data/b"];
 
-struct Random(u64);
+/// Draws manifests.
+struct Generator(Random);
 
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % bound
-    }
-
-    fn pick<'a>(&mut self, all: &[&'a str]) -> &'a str {
-        all[self.below(all.len())]
-    }
-
+impl Generator {
     fn some<'a>(&mut self, all: &[&'a str]) -> Vec<&'a str> {
-        all.iter().copied().filter(|_| self.below(2) == 0).collect()
+        all.iter().copied().filter(|_| self.0.index(2) == 0).collect()
     }
 
     fn policy(&mut self, has_principal: bool) -> Value {
-        let count = 1 + self.below(2);
+        let count = 1 + self.0.index(2);
         let statement = |_| {
             let mut statement = json!({
-                "Effect": self.pick(&["Allow", "Allow", "Deny"]),
-                "Action": self.pick(&[ACTIONS[0], ACTIONS[1], "s3:*"]),
-                "Resource": self.pick(&[OBJECTS[0], OBJECTS[1], "arn:aws:s3:::data/*"]),
+                "Effect": self.0.of(&["Allow", "Allow", "Deny"]),
+                "Action": self.0.of(&[ACTIONS[0], ACTIONS[1], "s3:*"]),
+                "Resource": self.0.of(&[OBJECTS[0], OBJECTS[1], "arn:aws:s3:::data/*"]),
             });
             if has_principal {
-                statement["Principal"] = json!({"AWS": self.pick(&["*", "ann", "bob"])});
+                statement["Principal"] = json!({"AWS": self.0.of(&["*", "ann", "bob"])});
             }
             statement
         };
@@ -60,22 +52,22 @@ impl Random {
         for name in USERS {
             let mut user = self.rights();
             user["groups"] = self.some(&["g", "h"]).into();
-            user["secret"] = self.pick(&SECRETS).into();
-            user["disabled"] = (self.below(6) == 0).into();
-            let limit = if self.below(2) == 0 { self.policy(false) } else { "none".into() };
-            let key = json!({"secret": self.pick(&SECRETS), "policy": limit, "disabled": self.below(4) == 0});
+            user["secret"] = self.0.of(&SECRETS).into();
+            user["disabled"] = (self.0.index(6) == 0).into();
+            let limit = if self.0.index(2) == 0 { self.policy(false) } else { "none".into() };
+            let key = json!({"secret": self.0.of(&SECRETS), "policy": limit, "disabled": self.0.index(4) == 0});
             user["keys"] =
-                if self.below(4) == 0 { json!({}) } else { json!({format!("{name}-key"): key}) };
+                if self.0.index(4) == 0 { json!({}) } else { json!({format!("{name}-key"): key}) };
             manifest["users"][name] = user;
         }
         manifest["groups"] = json!({"g": self.rights(), "h": self.rights()});
         manifest["roles"] = json!({});
-        if self.below(4) != 0 {
+        if self.0.index(4) != 0 {
             manifest["roles"]["r"] = self.rights();
-            let trust = json!({"Effect": "Allow", "Principal": {"AWS": self.pick(&USERS)}, "Action": "sts:AssumeRole"});
+            let trust = json!({"Effect": "Allow", "Principal": {"AWS": self.0.of(&USERS)}, "Action": "sts:AssumeRole"});
             manifest["roles"]["r"]["trust"] = json!({"Statement": trust});
         }
-        let policy = if self.below(3) == 0 { "none".into() } else { self.policy(true) };
+        let policy = if self.0.index(3) == 0 { "none".into() } else { self.policy(true) };
         manifest["buckets"]["data"] = json!({"policy": policy});
         manifest
     }
@@ -93,7 +85,7 @@ impl Random {
                     .map(|(name, old)| (name.clone(), self.mix(old, &new[name], odds, depth - 1)))
                     .collect()
             }
-            _ => if self.below(odds) == 0 { new } else { old }.clone(),
+            _ => if self.0.index(odds) == 0 { new } else { old }.clone(),
         }
     }
 }
@@ -236,13 +228,12 @@ fn allowed(state: &State) -> BTreeSet<String> {
 
 #[test]
 fn no_moment_allows_more_than_either_state_and_every_widening_is_reported() {
-    let seeds = std::env::var("MANIFEST_SEEDS").map_or(100, |count| count.parse().unwrap());
-    for seed in 0..seeds {
-        let random = &mut Random(seed);
+    for seed in seeds(0..100) {
+        let random = &mut Generator(Random::new(seed));
         let (first, other) = (random.manifest(), random.manifest());
         let second = random.mix(&first, &other, [1, 3, 10][seed as usize % 3], 5);
         let old = applied(&first.to_string(), &empty(), Mode::Merge).unwrap();
-        let new = applied(&second.to_string(), &old, [Mode::Merge, Mode::Prune][random.below(2)])
+        let new = applied(&second.to_string(), &old, [Mode::Merge, Mode::Prune][random.0.index(2)])
             .unwrap();
         let (before, after) = (allowed(&old), allowed(&new));
         let (mut state, mut widens) = (old.clone(), false);
@@ -259,7 +250,7 @@ fn no_moment_allows_more_than_either_state_and_every_widening_is_reported() {
                 scheduled.subject
             );
             // The next run must finish a run that was interrupted at this point.
-            if random.below(20) == 0 {
+            if random.0.index(20) == 0 {
                 let resumed = applied(&second.to_string(), &state, Mode::Prune).unwrap();
                 let mut rest = state.clone();
                 schedule(&state, &resumed, 0).into_iter().for_each(|it| send(&mut rest, it.step));
