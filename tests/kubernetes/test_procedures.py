@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.kubernetes.namespace import Namespace
-from tests.kubernetes.objects import BUCKET
 from tests.kubernetes.node import TAG
+from tests.kubernetes.objects import BUCKET
 from tests.kubernetes.release import Release, values_of
 
 METADATA_PODS = "ozone-{scm,om}-{0,1,2}"
