@@ -2,7 +2,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 
-/** The differences from HDFS that stay. Each belongs in "Differences from HDFS" of docs/clients/hdfs.md. */
+/** The differences from HDFS that stay. Each belongs in docs/reference/hdfs-differences.md. */
 final class Accepted {
   /** {@code kind} is a regular expression for a whole heading of the report, and {@code circumstances} must all be present. */
   private record Row(String kind, String reason, String... circumstances) { }
