@@ -41,7 +41,7 @@ trap stop EXIT
 # Whether the page expects `ozone` to be installed, and what its commands must print.
 PAGES = {
     "README.md": (False, ["README.md"]),
-    "docs/quick-start.md": (True, ["Hello, Ozonide\n", "/vol/bucket/docs/hello.txt", "LEADER"]),
+    "docs/quick-start.md": (True, ["Hello, Ozonide\n", "/vol/bucket/docs/hello.txt", "LEADER", "make_bucket: shared"]),
 }
 
 
@@ -54,7 +54,7 @@ def test_every_shell_block_works(deployment: Deployment, page: str) -> None:
     install_hadoop(home)
     if is_installed:
         (home / "ozone").symlink_to(deployment.binary)
-    blocks = re.findall(r"^```(?:sh|bash|shell)\n(.*?)^```", (REPOSITORY / page).read_text(), re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"^ *```(?:sh|bash|shell)\n(.*?)^ *```", (REPOSITORY / page).read_text(), re.MULTILINE | re.DOTALL)
     (home / "script").write_text(PRELUDE + "".join(blocks))
     environment = (f"HOME={home}", f"PATH={home}:{os.path.dirname(sys.executable)}:{os.defpath}", "AWS_EC2_METADATA_DISABLED=true")
     with hosts.network(home / "hosts", []) as network:
