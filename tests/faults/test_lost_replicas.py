@@ -118,7 +118,7 @@ def test_status_names_a_lost_disk_of_an_idle_cluster(repairs):
     time.sleep(600)
     disk.rename(disk.with_name("taken-away"))
     time.sleep(60)
-    assert str(disk) in cluster.admin.attempt("admin", "status").stdout
+    assert re.search(rf"volume {disk}\S* has failed", cluster.admin.attempt("admin", "status").stdout)
     repairs.await_three_replicas()
 
 

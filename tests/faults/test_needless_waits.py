@@ -174,7 +174,7 @@ def test_an_om_that_starts_before_scm_issues_a_delegation_token(clusters: Cluste
     cluster = deployed(clusters).start_with_objects()
     cluster.crash(*cluster.scms, *cluster.oms)
     cluster.up(*cluster.oms)
-    cluster.leader("om")
+    cluster.leader("ozoneManagers")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         issued = pool.submit(cluster.admin.run, "sh", "token", "get", "-t", cluster.root / "token")
         time.sleep(0.5)

@@ -78,7 +78,7 @@ def test_a_member_of_a_running_service_is_told_to_join_instead_of_taking_a_backu
     backup = cluster.root / "backup"
     cluster.admin.run("admin", "backup", backup)
     cluster.wipe("om1")
-    cluster.leader("om")
+    cluster.leader("ozoneManagers")
     for options, fails in [(["--dry-run"], False), ([], True)]:
         assert "it then joins" in cluster.on("om1", "repair", "restore", "--om", "--from", backup, *options, fails=fails)
     obey(cluster, "1")
