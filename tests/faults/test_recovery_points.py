@@ -249,6 +249,21 @@ def test_a_protected_backup_stays_whole_when_scm_is_lost(clusters: Clusters, los
     cluster.verify(keys)
 
 
+def test_a_release_that_cannot_read_the_archive_keeps_the_protected_backups_whole(clusters: Clusters) -> None:
+    cluster = restorable(clusters)
+    keys = {"key": cluster.put("key", 100_000)}
+    backup = cluster.back_up("backup", "--protect", "30d")
+    rebuild_scm(cluster)
+    cluster.down(*cluster.datanodes)
+    released = cluster.admin.attempt("admin", "recovery", "release")
+    assert not released.returncode and "how long the backups are protected" in released.stderr, released
+    cluster.up(*cluster.datanodes)
+    cluster.delete("key")
+    free_everything_unprotected(cluster)
+    cluster.repair("om1", "restore", backup)
+    cluster.verify(keys)
+
+
 def test_a_protection_that_was_given_up_does_not_return_when_scm_is_lost(clusters: Clusters) -> None:
     cluster = restorable(clusters)
     cluster.put("key", 1_000)

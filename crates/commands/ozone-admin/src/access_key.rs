@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use om_proto::identity::{AccessKey, Action, Change, KeyChange};
 use ozone_cli::failure::Failure;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Session, s3_secret};
 use ozone_client::s3_secret::S3Secret;
 use s3_identities::{Identities, new_key, times};
@@ -114,12 +115,11 @@ pub fn run(session: &Session, args: AccessKeyArgs) -> Result<(), Failure> {
     let change = |id, is_disabled| KeyChange { user: user.clone(), id, is_disabled };
     let action = match args.command {
         Command::List { json, last_used } => {
-            return list(
-                session,
-                &session.block_on(async { Ok(identities.user(&user).await?) })?.1,
-                json,
-                last_used,
-            );
+            let (record, keys) = session.block_on(async { Ok(identities.user(&user).await?) })?;
+            if record.is_disabled {
+                stderr_line!("{user} is disabled, so none of these keys works");
+            }
+            return list(session, &keys, json, last_used);
         }
         Command::Add { expires, policy, description, export } => {
             let policy = policy

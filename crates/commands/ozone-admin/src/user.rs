@@ -179,7 +179,7 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
 fn warn_if_unverified(session: &Session, address: &ozone_client::OmAddress) -> Result<(), Failure> {
     if !s3_secret::checks_keys(session, Some(address))? {
         stderr_line!(
-            "Access keys are not verified: set ozonide.s3.access.control for the gateways"
+            "Access keys are not verified: run `ozone admin guard enable access-control`, or set ozonide.s3.access.control for the gateways"
         );
     }
     Ok(())

@@ -26,7 +26,10 @@ pub(super) fn of(members: &[Member], datanodes: Option<&[Datanode]>) -> Vec<Prob
                     &subject,
                     "the leader reports none, but other members do",
                     "it frees blocks without waiting for them, so a rebuild may bring back keys without their data",
-                    "run this release with ozonide.om.archive.enabled on all Ozone Managers",
+                    match member.readiness {
+                        Some(_) => "run this release with ozonide.om.archive.enabled on all Ozone Managers",
+                        None => "check that its web port responds under this machine's ozone.http.policy; if it does, run this release with ozonide.om.archive.enabled on all Ozone Managers",
+                    },
                 )
             }),
         }

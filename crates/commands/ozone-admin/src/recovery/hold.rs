@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fsck::FsckError;
-use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Keep, RequestHold, Response};
+use hdds_proto::recovery::{ABANDONED_HISTORY_MS, Command, Hold, Keep, RequestHold, Response};
 use om_proto::archive;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
@@ -14,6 +14,7 @@ use crate::fsck::{Target, failure};
 
 /// How long a release waits for the comparison with the archive. The Ozone Manager may still be starting.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(120);
+const SAFE_MODE_INTERVAL: Duration = Duration::from_secs(1);
 const FORGOTTEN_PROTECTIONS: &str = "This gives up the data of the protected backups that SCM has forgotten, if there are any. \
     Before the release, `ozone admin backup NEW_DIR --protect DURATION` keeps them all whole";
 
@@ -31,13 +32,15 @@ pub(super) fn release(
     let held = session.block_on(send(&target.connect(session, None)?.1, None))?;
     let held = held.filter(|it| !it.state.holds.is_empty());
     let (keep, notes) = match &held {
-        Some(held) => {
+        Some(held) if held.state.holds.iter().any(Hold::is_for_lost_history) => {
+            await_end_of_safe_mode(session, target)?;
             let points = points(session, target, COMPARISON_TIMEOUT);
-            let protected_until_ms = points.as_ref().ok().and_then(|it| it.protected_until_ms);
+            let (protected_until_ms, note) = forgotten_protections(held.now_ms, &points);
             let (keep, mut notes) = consequences(held, points);
-            notes.extend(forgotten_protections(held, protected_until_ms));
-            (Keep { protected_until_ms: protected_until_ms.unwrap_or(0), ..keep }, notes)
+            notes.extend(note);
+            (Keep { protected_until_ms, ..keep }, notes)
         }
+        Some(held) => consequences(held, points(session, target, COMPARISON_TIMEOUT)),
         None => Default::default(),
     };
     consent.confirm(&notes)?;
@@ -57,16 +60,46 @@ pub(super) fn release(
     })
 }
 
-/// What happens to the protected backups if SCM has lost its history. The archive tells when the last protection expires.
-fn forgotten_protections(held: &Response, until_ms: Option<u64>) -> Option<String> {
-    held.state.holds.iter().find(|hold| hold.is_for_lost_history())?;
-    let Some(until_ms) = until_ms else { return Some(FORGOTTEN_PROTECTIONS.to_owned()) };
-    (until_ms > held.now_ms).then(|| {
-        format!(
-            "To keep the protected backups whole, all data that exists now stays until {}",
-            time(until_ms)
-        )
+/// Waits for a limited time, because the archive cannot be read while SCM is in safe mode.
+fn await_end_of_safe_mode(session: &Session, target: &Target) -> Result<(), Failure> {
+    let scm = target.connect(session, None)?.1;
+    session.block_on(async {
+        let waiting = async {
+            while matches!(scm.in_safe_mode().await, Ok(true)) {
+                tokio::time::sleep(SAFE_MODE_INTERVAL).await;
+            }
+        };
+        let _ = tokio::time::timeout(COMPARISON_TIMEOUT, waiting).await;
+        Ok(())
     })
+}
+
+/// Returns until when an SCM that has lost its history must keep all present data for the protected backups, and a note for the
+/// operator. The archive tells when the last protection expires.
+fn forgotten_protections(
+    now_ms: u64,
+    points: &Result<archive::Response, Failure>,
+) -> (u64, Option<String>) {
+    match points.as_ref().map(|points| points.protected_until_ms) {
+        Ok(None) => (0, Some(FORGOTTEN_PROTECTIONS.to_owned())),
+        Ok(Some(until_ms)) if until_ms <= now_ms => (0, None),
+        Ok(Some(until_ms)) => {
+            let note = format!(
+                "To keep the protected backups whole, all data that exists now stays until {}",
+                time(until_ms)
+            );
+            (until_ms, Some(note))
+        }
+        Err(error) => {
+            let until_ms = now_ms.saturating_add(ABANDONED_HISTORY_MS);
+            let note = format!(
+                "Failed to read from the archive how long the backups are protected: {error}. All data that exists now stays until {}. \
+                 To keep the backups whole for longer, run `ozone admin backup NEW_DIR --protect DURATION` before then",
+                time(until_ms)
+            );
+            (until_ms, Some(note))
+        }
+    }
 }
 
 /// Returns which deleted data must be kept after the release, and the notes that the operator must see before it.

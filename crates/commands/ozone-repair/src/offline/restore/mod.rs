@@ -120,15 +120,16 @@ async fn examine(
         repair.note(&format!("{} is running, and is left as it is", member.own.node));
         return Ok(None);
     }
-    if let Some(leader) = service.leader().filter(|_| request.is_specific() && !service.is_running)
-    {
-        repair.note(&format!(
+    let leader = service.leader().filter(|_| request.is_specific() && !service.is_running);
+    let advice = leader.map(|leader| {
+        format!(
             "{} leads, and has the newest state. If only {} is lost, repeat this command without naming a state: it then joins, \
              and nothing is lost. To take the whole service back to an earlier state, stop all members first.",
             leader.id, member.own.node
-        ));
-    }
+        )
+    });
     if request.dry_run {
+        advice.iter().for_each(|advice| repair.note(advice));
         return Ok(Some(service));
     }
     if service.joins {
@@ -141,7 +142,10 @@ async fn examine(
                  one with the highest log entry.",
             );
         }
-        return Err(error);
+        return Err(match advice {
+            Some(advice) => anyhow::anyhow!("{error:#}\n{advice}"),
+            None => error,
+        });
     }
     Ok(Some(service))
 }

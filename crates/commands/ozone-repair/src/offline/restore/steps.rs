@@ -85,7 +85,7 @@ pub fn print(
         ));
     }
     if !begun.is_empty() {
-        steps.push(step("Run `ozone admin fsck`", "it reports HEALTHY. For MISSING keys, start absent datanodes, try another state, or delete them"));
+        steps.push(step("Run `ozone admin fsck`", "it reports HEALTHY, or DEGRADED for the unreferenced blocks of later writes. For MISSING keys, start absent datanodes, try another state, or delete them"));
         steps.push(step(
             "Run `ozone admin recovery release`. Until then, nothing is deleted",
             "`ozone admin status` reports OK",
