@@ -63,6 +63,7 @@ def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_st
         cluster.down(*daemons_of(machine))
         cluster.network.change_address(machine)
         cache.write_text(cached)
+        time.sleep(5)
         cluster.up(*daemons_of(machine))
         if leads:
             cluster.until("it leads", lambda name=f"om{machine[1]}": cluster.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
@@ -70,7 +71,9 @@ def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_st
             seconds.append(seconds_of(lambda: cluster.objects.put_s3(200_000)))
             time.sleep(1)
         cluster.network.write_hosts()
-    assert max(seconds) < 3, [round(it, 1) for it in seconds]
+    # The first request to a replaced leader waits until the connection to its former address fails, which takes Linux 3 s.
+    slow = [round(it, 1) for it in seconds if it >= 3]
+    assert len(slow) <= (3 if leads else 0) and max(seconds) < 4, slow
     cluster.verify()
 
 

@@ -58,8 +58,8 @@ def add_users(cluster: Released) -> dict[str, str]:
 
 def close_containers(cluster: Released) -> None:
     """A container that was never written has no replica to close, so this waits for the replicas instead of SCM."""
-    cluster.admin.close_containers()
     replicas = cluster.find("*.container")
+    cluster.admin.close_containers(with_archive=True)
     cluster.wait_for("closed replicas", lambda: all("state: CLOSED" in replica.read_text() for replica in replicas), interval=1)
 
 

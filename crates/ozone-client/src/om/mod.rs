@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcClient};
 use hadoop_rpc::server::LocalServer;
@@ -565,7 +566,14 @@ impl OmClient {
     ) -> (usize, Result<Bytes, CallError>) {
         let ask = |to: usize| {
             let id = if to == at { call } else { call.again() };
-            self.call_one(&targets[to], method, id, body.clone())
+            // The search drops the followers' redirects, although their hints may be the only way to a leader that has moved.
+            self.call_one(&targets[to], method, id, body.clone()).inspect_err(|error| {
+                if let CallError::Remote { message, .. } = error
+                    && matches!(failover::classify(error, targets), Outcome::NotLeader { .. })
+                {
+                    ozone_transport::resolver::take_hint(message);
+                }
+            })
         };
         let is_final = |error: &CallError| {
             matches!(failover::classify(error, targets), Outcome::Denied | Outcome::Unsupported)
@@ -596,11 +604,6 @@ impl OmClient {
             };
             retry = retry.saturating_add(1);
             let outcome = failover::classify(&error, &members);
-            if let (Outcome::NotLeader { .. }, CallError::Remote { message, .. }) =
-                (&outcome, &error)
-            {
-                ozone_transport::resolver::take_hint(message);
-            }
             unreachable.resize(members.len(), false);
             unreachable[at] = outcome == failover::Outcome::Unreachable;
             match failover.on(outcome) {
