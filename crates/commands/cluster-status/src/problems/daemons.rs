@@ -88,7 +88,12 @@ impl<'a> Daemons<'a> {
                 0 => format!("not reachable from {first}"),
                 more => format!("not reachable from {first} and {more} more"),
             };
-            let advice = "check that it is running, and the network and firewall between them";
+            let advice = match daemon.findings.of(Kind::VolumeFailed).next() {
+                Some(_) => {
+                    "this ends once the pipelines on its failed volume are closed; if not, check the network and firewall between them"
+                }
+                None => "check that it is running, and the network and firewall between them",
+            };
             let seconds =
                 others.iter().filter_map(|at| self.0[*at].seconds_without(daemon.peer_names));
             Some(

@@ -75,7 +75,10 @@ fn of_third_replicas(storage: &Storage) -> Option<Problem> {
             "writes",
             &format!("degraded: {degraded} of {} pipelines have a datanode that is not reachable, so new blocks may get only two replicas", pipelines.len()),
             "writes continue; that datanode catches up once it is reachable",
-            "check its address, and the network and firewall between the datanodes",
+            match running().any(|node| cut_off.contains(&node.id) && !node.failed_volumes.is_empty()) {
+                true => "this ends once the pipelines on its failed volume are closed; if not, check the network and firewall between the datanodes",
+                false => "check its address, and the network and firewall between the datanodes",
+            },
         )
     })
 }
