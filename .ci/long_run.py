@@ -26,7 +26,7 @@ COVERS = {
     ("ranger/",): S3,
     ("console/", "faults/test_status"): ("crates/console/recon", "crates/commands/cluster-status"),
     ("kubernetes/",): ("deploy/", "docs/deploy/kubernetes.md", "crates/"),
-    ("deploy/",): ("deploy/", "tools/package", "crates/ozone/", "README.md", "docs/quick-start.md"),
+    ("deploy/",): ("deploy/", "tools/package", "crates/ozone/", "README.md", "docs/quick-start.md", "docs/deploy/"),
     ("faults/test_archive", "faults/test_recovery", "faults/test_restore"): (*NAMESPACE, "crates/hdds/scm", "crates/commands/", "docs/recover/"),
     ("faults/test_erasure", "faults/test_full", "faults/test_frozen", "faults/test_lost", "faults/test_replicas"): BLOCK_LAYER,
     ("",): ("crates/", "proto/", "golden/"),
