@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -50,6 +50,8 @@ pub struct Connection {
     waker: AtomicWaker,
     /// Set once the server has passed the [`super::ServerCheck`].
     pub checked: OnceCell<()>,
+    /// Set if the connection failed during that check.
+    pub check_failure: OnceLock<CallError>,
 }
 
 #[derive(Default)]
@@ -121,6 +123,7 @@ impl Connection {
             state: Mutex::new(state),
             waker: AtomicWaker::new(),
             checked: OnceCell::new(),
+            check_failure: OnceLock::new(),
         });
         tokio::spawn(run(connection.clone(), settings, users));
         connection

@@ -314,13 +314,18 @@ impl RpcClient {
                 let connection = self.connection(address, protocol);
                 let check = self.shared.check.get().filter(|check| check.protocol == protocol);
                 if let Some(check) = check.filter(|_| !connection.checked.initialized()) {
+                    let was_open = !connection.is_closed();
                     let run = || self.run_check(check, address, &connection);
                     match Box::pin(connection.checked.get_or_try_init(run)).await {
                         Ok(()) => {}
                         Err(Some(error)) => return Err(error),
                         Err(None) => {
                             self.forget(address, protocol, &connection);
-                            continue;
+                            // The calls that waited for one attempt share its failure. Otherwise each would wait for an attempt of its own, in turn.
+                            match connection.check_failure.get().filter(|_| was_open) {
+                                Some(error) => return Err(error.clone()),
+                                None => continue,
+                            }
                         }
                     }
                 }
@@ -345,7 +350,12 @@ impl RpcClient {
         connection: &Connection,
     ) -> Result<(), Option<CallError>> {
         match connection.enqueue(self.next_call(), check.method, &check.request).await {
-            Enqueue::Queued(answer) => (check.verify)(address, answer.await).map_err(Some),
+            Enqueue::Queued(answer) => (check.verify)(address, answer.await).map_err(|error| {
+                if matches!(error, CallError::Connection { .. }) {
+                    let _ = connection.check_failure.set(error.clone());
+                }
+                Some(error)
+            }),
             Enqueue::Closed => Err(None),
         }
     }
