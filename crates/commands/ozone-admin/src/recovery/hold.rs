@@ -80,26 +80,25 @@ fn forgotten_protections(
     now_ms: u64,
     points: &Result<archive::Response, Failure>,
 ) -> (u64, Option<String>) {
-    match points.as_ref().map(|points| points.protected_until_ms) {
-        Ok(None) => (0, Some(FORGOTTEN_PROTECTIONS.to_owned())),
-        Ok(Some(until_ms)) if until_ms <= now_ms => (0, None),
-        Ok(Some(until_ms)) => {
+    let cause = match points {
+        Ok(archive::Response { protected_until_ms: Some(until_ms), .. }) => {
             let note = format!(
                 "To keep the protected backups whole, all data that exists now stays until {}",
-                time(until_ms)
+                time(*until_ms)
             );
-            (until_ms, Some(note))
+            return if *until_ms > now_ms { (*until_ms, Some(note)) } else { (0, None) };
         }
-        Err(error) => {
-            let until_ms = now_ms.saturating_add(ABANDONED_HISTORY_MS);
-            let note = format!(
-                "Failed to read from the archive how long the backups are protected: {error}. All data that exists now stays until {}. \
-                 To keep the backups whole for longer, run `ozone admin backup NEW_DIR --protect DURATION` before then",
-                time(until_ms)
-            );
-            (until_ms, Some(note))
-        }
-    }
+        Ok(points) if !points.is_enabled => return (0, Some(FORGOTTEN_PROTECTIONS.to_owned())),
+        Ok(_) => "the running datanodes have none of its blocks".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let until_ms = now_ms.saturating_add(ABANDONED_HISTORY_MS);
+    let note = format!(
+        "Failed to read from the archive how long the backups are protected: {cause}. All data that exists now stays until {}. \
+         To keep the backups whole for longer, run `ozone admin backup NEW_DIR --protect DURATION` before then",
+        time(until_ms)
+    );
+    (until_ms, Some(note))
 }
 
 /// Returns which deleted data must be kept after the release, and the notes that the operator must see before it.

@@ -143,7 +143,7 @@ async fn examine(
             );
         }
         return Err(match advice {
-            Some(advice) => anyhow::anyhow!("{error:#}\n{advice}"),
+            Some(advice) => anyhow::anyhow!("{error:#}. {advice}"),
             None => error,
         });
     }
