@@ -337,6 +337,17 @@ impl ScmSecurityClient {
         Ok(SecretKey::from_proto(&key)?)
     }
 
+    /// The method of the secret key protocols that tells SCM's time. Java Ozone lacks it.
+    #[doc(hidden)]
+    pub const TIME_METHOD: &str = "ozonideTime";
+
+    /// Returns the latest time that it may be by SCM, in milliseconds since 1970.
+    #[doc(hidden)]
+    pub async fn time_ms(&self) -> Result<u64, ScmError> {
+        let response = self.secrets.call_method(Self::TIME_METHOD, Bytes::new()).await?;
+        u64::decode(response).map_err(|error| ScmError::Malformed(error.to_string()))
+    }
+
     /// Returns the secret key with this id, or `None` if SCM no longer has it.
     ///
     /// # Errors

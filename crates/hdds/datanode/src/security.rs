@@ -5,6 +5,7 @@
 //! TLS handshake fails.
 
 mod renewal;
+mod token_clock;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
+use self::token_clock::TokenClock;
 use crate::authorization::{self, RULES};
 use crate::dispatch::request::kind;
 use crate::settings::DatanodeSettings;
@@ -60,6 +62,7 @@ pub struct Security {
     store: Store,
     user: String,
     unknown: Mutex<HashMap<Uuid, Instant>>,
+    clock: TokenClock,
 }
 
 impl Security {
@@ -93,6 +96,7 @@ impl Security {
             store: Store::new(&settings.security_directory.join(FOLDER), Files::read(conf)?),
             user,
             unknown: Mutex::default(),
+            clock: TokenClock::default(),
             scm_changed: Default::default(),
             settings: security,
         })))
@@ -166,7 +170,7 @@ impl Security {
             Some(id) => self.key(id).await,
             None => None,
         };
-        verify(&read, key.as_ref(), &needed, request)
+        verify(&read, key.as_ref(), &needed, request, &self.clock)
     }
 
     /// Like [`Self::check`], for synchronous callers. It blocks on SCM only for a secret key that
@@ -189,7 +193,7 @@ impl Security {
                 }
             })
         });
-        verify(&read, key.as_ref(), &needed, request)
+        verify(&read, key.as_ref(), &needed, request, &self.clock)
     }
 
     async fn key(&self, id: Uuid) -> Option<Arc<SecretKey>> {
@@ -223,8 +227,9 @@ fn verify(
     key: Option<&Arc<SecretKey>>,
     needed: &Needed,
     request: &Request,
+    clock: &TokenClock,
 ) -> Result<(), StoreError> {
-    let check = |needed: &Needed| token.check(key, needed, now_ms());
+    let check = |needed: &Needed| clock.check(|now_ms| token.check(key, needed, now_ms));
     if let Err(why) = check(needed)
         && authorization::other_token_for(request, needed)
             .is_none_or(|other| check(&other).is_err())

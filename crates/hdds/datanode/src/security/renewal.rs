@@ -17,6 +17,8 @@ impl Security {
     /// Gets and renews certificate and keys until the datanode stops.
     pub fn run(self: &Arc<Self>, node: &Arc<Node>) {
         tasks::spawn_tracked(&node.tasks, self.secrets.clone().run(node.stop.clone()));
+        let (this, stop) = (self.clone(), node.stop.clone());
+        node.tasks.spawn(async move { stop.run_until_cancelled(this.clock.run(&this.scm)).await });
         let (this, node) = (self.clone(), node.clone());
         let stop = node.stop.clone();
         node.clone().tasks.spawn(async move {

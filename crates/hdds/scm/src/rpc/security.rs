@@ -10,6 +10,7 @@ use ozone_daemon::tasks;
 
 use hadoop_rpc::server::{CallContext, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
+use hdds_client::security::ScmSecurityClient;
 use hdds_proto::hdds::NodeType;
 use hdds_proto::security::scm_get_cert_response_proto::ResponseCode;
 use hdds_proto::security::scm_list_certificate_response_proto::ResponseCode as ListCode;
@@ -329,15 +330,21 @@ pub struct SecretKeyProtocol {
 #[async_trait]
 impl Protocol for SecretKeyProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["submitRequest"]
+        &["submitRequest", ScmSecurityClient::TIME_METHOD]
     }
 
     async fn call(
         &self,
         context: CallContext,
-        _method: &str,
+        method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
+        if method == ScmSecurityClient::TIME_METHOD {
+            let callers = authorization::secret_keys(KeyType::GetCurrentSecretKey);
+            self.security.authorize(callers, &context).await?;
+            self.service.require_leader(ScmPort::Security).await?;
+            return Ok(self.service.shared.clock().now().latest_ms().encode_to_vec().into());
+        }
         let request: ScmSecretKeyRequest = decode(request)?;
         let kind = command_type(request.cmd_type)?;
         self.security.authorize(authorization::secret_keys(kind), &context).await?;
