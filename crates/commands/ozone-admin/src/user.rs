@@ -113,6 +113,10 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             session.block_on(async { Ok(Identities(&client).end_sessions(&user).await?) })
         }
         UserCommand::EndSessions { user: subject, provider: Some(issuer), .. } => {
+            // The cluster keeps no list of a provider's users, so it cannot reject a login name that was given by mistake.
+            stderr_line!(
+                "Ending the sessions of tokens whose claim `sub` is exactly {subject:?}; a login name is usually another claim"
+            );
             let person = WebIdentity { provider: provider_name(&issuer).to_owned(), subject };
             session.block_on(async {
                 Ok(Identities(&client).change(Action::EndSessions(person)).await?)

@@ -78,9 +78,14 @@ pub struct Hdfs {
     pub http: HttpSettings,
 }
 
+/// Completes a host with the default port, and a bare port with all interfaces.
 fn with_port(address: String, port: u16) -> String {
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
-    if has_port { address } else { format!("{address}:{port}") }
+    match address.parse::<u16>() {
+        Ok(port) => format!("0.0.0.0:{port}"),
+        Err(_) if has_port => address,
+        Err(_) => format!("{address}:{port}"),
+    }
 }
 
 impl Hdfs {
