@@ -54,6 +54,25 @@ def test_the_successor_of_a_hung_older_leader_does_not_wait_for_its_report(clust
         time.sleep(REVIEW_SECONDS)
 
 
+def test_status_names_an_older_om_that_does_not_enforce_a_restriction(clusters: Clusters, previous) -> None:
+    cluster = deployed(clusters)
+    cluster.begin()
+    cluster.admin.run("admin", "user", "add", "bob")
+    cluster.admin.run("admin", "user", "disable", "bob")
+    cluster.admin.run("admin", "om", "transfer", "-n", "om1")
+    cluster.program = lambda name: previous if name == "om3" else cluster.binary
+    cluster.restart("om3")
+    for leader in ("om1", "om3"):
+        cluster.until(f"{leader} leads", lambda name=leader: cluster.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
+        time.sleep(2 * REVIEW_SECONDS)
+        assert "om3: its release does not enforce a stored restriction: The user bob is disabled" in cluster.admin.attempt("admin", "status").stdout
+
+    cluster.program = lambda name: cluster.binary
+    cluster.restart("om3")
+    time.sleep(2 * REVIEW_SECONDS)
+    assert not [it for it in cluster.problems() if "restriction" in it]
+
+
 def test_the_level_stays_while_an_older_om_would_lift_a_restriction(clusters: Clusters) -> None:
     cluster = deployed(clusters)
     cluster.begin()

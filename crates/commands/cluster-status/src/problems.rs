@@ -104,6 +104,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
     problems.extend(of_service("om", "Ozone Manager", &members.ozone_managers, &daemons));
     problems.extend(of_service("scm", "SCM", &members.scms, &daemons));
     problems.extend(daemons.problems());
+    problems.extend(guards::of_older_members(&members.ozone_managers));
     problems.extend(archive::of(&members.ozone_managers, datanodes));
     problems.extend(recovery::of_ozone_managers(&members.ozone_managers));
     match storage {

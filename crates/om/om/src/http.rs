@@ -81,6 +81,7 @@ fn diagnosis(service: &Service) -> Router {
         }
         findings.extend(history.finding());
         findings.extend(clock.finding());
+        findings.extend(feature_level::lowering::finding(&member.levels));
         findings.extend(ranger.iter().flat_map(|it| it.findings()));
         let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
         if !mismatches.is_empty() {

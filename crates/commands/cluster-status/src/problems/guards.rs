@@ -4,13 +4,35 @@ use std::collections::BTreeMap;
 
 use om_proto::gateways::Kind;
 use om_proto::guards::Advertisement;
+use ozone_http::diagnosis;
 use prost::Message;
 
-use super::{Problem, Severity, problem};
+use super::{Problem, Severity, member_subject, problem};
 use crate::{Member, Role};
 
 /// The first feature level at which gateways follow the cluster's guards. Earlier gateways use only their own setting.
 const LEVEL_OF_GUARDS: u32 = 6;
+
+/// Names the members of an earlier release that have taken over a directory although it has restrictions that they do not know.
+pub(super) fn of_older_members(ozone_managers: &[Member]) -> Vec<Problem> {
+    let mut found =
+        ozone_managers.iter().flat_map(|om| om.findings.of(diagnosis::Kind::RestrictionAboveLevel));
+    let Some(restriction) = found.next() else { return Vec::new() };
+    let is_older = |om: &&Member| {
+        let release = om.findings.diagnosis.release.as_ref();
+        om.role != Role::Down && release.is_none_or(|it| it.feature_level < LEVEL_OF_GUARDS)
+    };
+    let of_member = |om: &Member| {
+        problem(
+            Severity::Critical,
+            &member_subject("Ozone Manager", om),
+            &format!("its release does not enforce a stored restriction: {}", restriction.error),
+            "whenever it leads, it allows requests that should be denied",
+            "stop or upgrade it",
+        )
+    };
+    ozone_managers.iter().filter(is_older).map(of_member).collect()
+}
 
 pub(crate) fn of_guards(ozone_managers: &[Member]) -> Vec<Problem> {
     let leader = ozone_managers.iter().find(|om| om.role == Role::Leader);

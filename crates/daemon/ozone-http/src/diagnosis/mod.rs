@@ -97,6 +97,8 @@ pub enum Kind {
     RangerUnsupported,
     /// A destination of Ranger's audit fails, or is not supported if there is no error.
     RangerAudit,
+    /// An OM has stored a restriction that needs a higher feature level than its group has. The error names it.
+    RestrictionAboveLevel,
     /// A kind of finding from a later release.
     #[serde(other)]
     Unknown,

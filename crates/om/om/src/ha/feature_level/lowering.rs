@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hadoop_rpc::server::RpcError;
 use om_core::{Agreed, FeatureLevel, Namespace, command};
 use om_proto::Type;
+use ozone_http::diagnosis::{Finding, Kind};
 
 use super::review::replicate;
 use super::rule::Report;
@@ -102,6 +103,19 @@ fn check_lowering(levels: &FeatureLevels, from: FeatureLevel, to: u32) -> Result
     }
     check_unneeded(levels, FeatureLevel::from_number(to))?;
     levels.upgrade.prepared.check(Type::EchoRpc).map_err(|it| it.message.unwrap_or_default())
+}
+
+/// Reports a restriction that the group's level no longer covers. The level follows an older member regardless, since it may be elected.
+pub(crate) fn finding(levels: &FeatureLevels) -> Option<Finding> {
+    if levels.current().level >= FeatureLevel::ACCOUNT {
+        return None;
+    }
+    let (cache, agreed) = (levels.tables.get(), Agreed::default());
+    let restriction = match cache.has_single_account() {
+        true => "The S3 users belong to one account".to_owned(),
+        false => command::identity::newer_restriction(&Namespace::new(&cache, &agreed)).ok()??,
+    };
+    Some(Finding::new(Kind::RestrictionAboveLevel, "").because(restriction))
 }
 
 fn check_identities(levels: &FeatureLevels, to: FeatureLevel) -> Result<(), String> {
