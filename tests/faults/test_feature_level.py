@@ -1,5 +1,6 @@
 """What an operator sees of a lowered feature level. Needs root."""
 
+import re
 import signal
 import time
 
@@ -65,7 +66,8 @@ def test_status_names_an_older_om_that_does_not_enforce_a_restriction(clusters: 
     for leader in ("om1", "om3"):
         cluster.until(f"{leader} leads", lambda name=leader: cluster.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
         time.sleep(2 * REVIEW_SECONDS)
-        assert "om3: its release does not enforce a stored restriction: The user bob is disabled" in cluster.admin.attempt("admin", "status").stdout
+        status = cluster.admin.attempt("admin", "status").stdout
+        assert re.search("CRITICAL Ozone Manager om3 .* does not enforce a stored restriction: The user bob is disabled", status), status
 
     cluster.program = lambda name: cluster.binary
     cluster.restart("om3")

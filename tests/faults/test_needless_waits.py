@@ -182,6 +182,22 @@ def test_an_om_that_starts_before_scm_issues_a_delegation_token(clusters: Cluste
         issued.result()
 
 
+@pytest.mark.parametrize("error_seconds", [2 * 86400, 30 * 86400], ids=["token-expired", "key-expired"])
+def test_a_datanode_whose_clock_is_ahead_accepts_valid_tokens(clusters: Clusters, error_seconds: int) -> None:
+    """The key has a single replica, so the reader cannot avoid that datanode, as a lease recovery cannot avoid a pipeline's leader."""
+    cluster = deployed(clusters).start_with_objects()
+    source, copy = cluster.root / "source", cluster.root / "copy"
+    source.write_bytes(bytes(range(256)) * 1_000)
+    cluster.admin.run("sh", "key", "put", "--type", "RATIS", "--replication", "ONE", f"{BUCKET}/single", source)
+    for machine in MACHINES:
+        cluster.network.shift_clock(machine, error_seconds)
+        time.sleep(15)
+        cluster.admin.run("sh", "key", "get", "--force", f"{BUCKET}/single", copy)
+        assert copy.read_bytes() == source.read_bytes()
+        cluster.network.shift_clock(machine, -error_seconds)
+        time.sleep(15)
+
+
 @pytest.mark.parametrize(("replicas", "moved"), [(1, MACHINES), (3, MACHINES[:2]), (3, MACHINES[1:])])
 def test_a_small_write_soon_gives_up_a_reserved_block_at_a_former_address(clusters: Clusters, replicas: int, moved: tuple[str, ...]) -> None:
     """The gateway keeps the block for a minute."""

@@ -49,6 +49,7 @@ const MACHINE_CLOCK_READERS: [(&str, &[&str]); 5] = [
             "node.rs",
             "scanner/scan.rs",
             "security.rs",
+            "security/token_clock.rs",
         ],
     ),
     (
