@@ -323,10 +323,15 @@ impl<'e> Evaluation<'e, '_> {
                 // A policy that cannot deny confirms an allow, even if it does not apply. Denies of a lower priority are skipped.
                 (true, true) => (!policy.rank.can_deny && is_visited(policy)).then_some(ruling),
                 // The first allow over a tag's deny is final, unless its policy can deny and no other policy follows.
+                // Ranger then denies, but still names that policy.
                 (false, true) => {
                     let is_final =
                         !policy.rank.can_deny || ordered[position + 1..].iter().any(is_visited);
-                    Some(if is_final { ruling } else { by_tags })
+                    Some(if is_final {
+                        ruling
+                    } else {
+                        Ruling { effect: by_tags.effect, policy: ruling.policy }
+                    })
                 }
                 // A policy that mentions the user and the access without allowing it confirms the tag's deny.
                 (_, false) => (is_own || applies && policy.mentions(question)).then_some(ruling),
