@@ -297,7 +297,10 @@ impl LocationProtocol {
                 );
                 return Err(permanent_error(text));
             }
-            let writable = container.pipeline.filter(|_| open);
+            // A block that was allocated before the close may have just created the replicas, which are not reported yet.
+            let is_unreported =
+                container.state == ContainerState::Closing && container.replicas.is_empty();
+            let writable = container.pipeline.filter(|_| open || is_unreported);
             let pipeline = match writable.and_then(|id| core.ledger.pipeline(id)) {
                 Some(pipeline) => core.pipeline_view(pipeline),
                 None => core.read_pipeline(&container, now),
