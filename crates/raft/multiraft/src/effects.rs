@@ -102,7 +102,11 @@ impl Actor {
                 }
                 Some(LogEntryBody::ConfigurationEntry(configuration)) => {
                     let all = [configuration.peers.as_slice(), &configuration.listeners].concat();
-                    self.links.keep(&all);
+                    // Otherwise a follower that has moved would get no entries until those in flight have timed out.
+                    let now = self.now();
+                    for peer in self.links.keep(&all) {
+                        self.core.stream_failed(now, &peer, None, now);
+                    }
                     self.changed = true;
                 }
                 _ => {}

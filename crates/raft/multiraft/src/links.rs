@@ -84,11 +84,14 @@ impl Links {
         }
     }
 
-    /// Drops the connections to peers that are not in `peers` or whose address has changed.
-    pub fn keep(&mut self, peers: &[RaftPeerProto]) {
-        self.links.retain(|id, link| {
+    /// Drops the connections to peers that are not in `peers` or whose address has changed, and returns those peers. The requests
+    /// in flight to them end without an event.
+    pub fn keep(&mut self, peers: &[RaftPeerProto]) -> Vec<PeerId> {
+        let is_listed = |id: &PeerId, link: &Link| {
             peers.iter().any(|p| *p.id == *id.0.as_bytes() && p.address == link.address)
-        });
+        };
+        let dropped =
+            self.links.extract_if(|id, link| !is_listed(id, link)).map(|(id, _)| id).collect();
         // A follower calls nobody until its leader is gone, and DNS may have gone with that machine.
         self.lookups = JoinSet::new();
         for address in peers.iter().map(|peer| peer.address.clone()) {
@@ -98,6 +101,7 @@ impl Links {
                 }
             });
         }
+        dropped
     }
 
     fn link(&mut self, peer: &PeerId, address: Option<String>) -> Option<&mut Link> {

@@ -1,5 +1,7 @@
 //! A group of three members.
 
+use std::io::Read;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -469,7 +471,7 @@ async fn a_group_keeps_its_majority_while_all_members_move_to_other_addresses_in
         let node = &mut cluster.nodes[at];
         node.raft.shutdown().await;
         // The former port stays taken, so that the node cannot get it again.
-        let former = std::net::TcpListener::bind(node.address);
+        let former = TcpListener::bind(node.address);
         node.address.set_port(0);
         node.start_again().await;
         drop(former);
@@ -481,6 +483,43 @@ async fn a_group_keeps_its_majority_while_all_members_move_to_other_addresses_in
         cluster.agree(&expected[..=at]).await;
     }
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_has_moved_gets_the_entries_that_were_sent_to_its_former_address() {
+    let root = tempfile::tempdir().unwrap();
+    // The default timeout, after which the leader repeats the entries anyway, outlasts the test.
+    let mut cluster =
+        Cluster::start(root.path(), |it| it.request_timeout = Duration::from_secs(60)).await;
+    cluster.write("a").await;
+    let follower = (cluster.leader().await + 1) % 3;
+    cluster.nodes[follower].raft.shutdown().await;
+    let former = TcpListener::bind(cluster.nodes[follower].address).unwrap();
+    cluster.write("in flight").await;
+    let _connections = receive_in_silence(&former, b"in flight").await;
+    let node = &mut cluster.nodes[follower];
+    node.address.set_port(0);
+    node.start_again().await;
+    node.raft.announce_address(GROUP, &node.peer(0)).await.unwrap();
+    cluster.agree(&["a".to_owned(), "in flight".to_owned()]).await;
+    cluster.stop().await;
+}
+
+/// Accepts connections without responding, until one has sent `text`. They stay open for as long as the result is kept.
+async fn receive_in_silence(listener: &TcpListener, text: &[u8]) -> Vec<(TcpStream, Vec<u8>)> {
+    let mut connections = Vec::new();
+    listener.set_nonblocking(true).unwrap();
+    until("the text has arrived", || {
+        connections.extend(listener.accept().map(|(stream, _)| (stream, Vec::new())));
+        connections.iter_mut().any(|(stream, received)| {
+            stream.set_nonblocking(true).unwrap();
+            // The read ends with `WouldBlock`, and keeps what it has received.
+            let _ = stream.read_to_end(received);
+            received.windows(text.len()).any(|window| window == text)
+        })
+    })
+    .await;
+    connections
 }
 
 /// That member cannot do a leader's work from now on.
