@@ -17,6 +17,9 @@ pub const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
 /// How long a plausible jump must last before it is accepted, if no other machine confirms it. NTP can undo it meanwhile.
 const PROBATION_MS: u64 = 600_000;
 
+/// How far one vote moves the time if this machine's clock does not support the majority. It is ten times the drift of a poor oscillator.
+const SLEW_MS_MAX: i64 = 5;
+
 /// The clock of one daemon.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sample {
@@ -125,9 +128,9 @@ impl Estimate {
         let stays_outvoted = votes.len() == 1 && local.uptime_ms < self.outvoted_until_ms;
 
         if count >= 2 && 2 * count > votes.len() {
-            if self.may_follow(leading) {
+            if let Some(time) = self.follow(leading) {
                 (self.basis, self.has_peers) = (Basis::Majority, true);
-                self.settle(leading);
+                self.settle(time);
             } else {
                 self.doubt(Outcome::Disputed, &[leading]);
                 self.likely = leading;
@@ -182,13 +185,19 @@ impl Estimate {
         counted.max_by_key(rank).unwrap_or((self.reference, 0))
     }
 
-    /// Whether the majority's time may become the reference. Responses are not authenticated, so they cannot replace an established time
-    /// without support from this machine.
-    fn may_follow(&self, majority: Offset) -> bool {
-        self.basis == Basis::Local
-            || majority.agrees(self.reference)
+    /// Returns the reference that results from the majority's time, or `None` if that time must be doubted. Responses are not
+    /// authenticated, so they cannot replace an established time without support from this machine, neither at once nor in small steps.
+    fn follow(&self, majority: Offset) -> Option<Offset> {
+        // After a reboot, a clock that shows a shorter downtime contradicts the majority, whereas one that has lost its time does not.
+        let is_contradicted = self.wall < majority && self.is_downtime(self.wall);
+        if self.basis == Basis::Local
             || majority.distance_ms(self.wall) <= CORRECTION_MS_MAX
-            || self.is_downtime(majority)
+            || self.is_downtime(majority) && !is_contradicted
+        {
+            return Some(majority);
+        }
+        let step = majority.0.saturating_sub(self.reference.0).clamp(-SLEW_MS_MAX, SLEW_MS_MAX);
+        majority.agrees(self.reference).then(|| Offset(self.reference.0.saturating_add(step)))
     }
 
     fn is_plausible(&self, clock: Offset) -> bool {

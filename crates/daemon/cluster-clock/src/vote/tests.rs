@@ -129,6 +129,34 @@ fn other_machines_move_an_established_time_only_together_with_this_one() {
 }
 
 #[test]
+fn other_machines_do_not_move_an_established_time_in_small_steps() {
+    for step in [9_000, -9_000] {
+        let mut daemon = Daemon::start(0, Basis::Majority, 0);
+        for error in (1..1_000).map(|count| count * step) {
+            daemon.wait(5_000);
+            let (earliest, latest) = daemon.vote(0, &[("b", error), ("c", error)]);
+            assert!(earliest < 61 * MINUTE && latest > -61 * MINUTE, "{daemon:?}");
+        }
+    }
+}
+
+#[test]
+fn a_machine_with_a_wrong_clock_follows_the_majority_while_its_uptime_drifts() {
+    let mut daemon = Daemon::start(0, Basis::Majority, YEAR);
+    for drift in 1..30_000 {
+        daemon.wait(5_000);
+        assert_eq!(daemon.vote(YEAR, &[("b", drift), ("c", drift)]), (drift, drift));
+    }
+}
+
+#[test]
+fn other_machines_do_not_prolong_the_downtime_that_a_clock_shows_after_a_reboot() {
+    let mut daemon = Daemon::start(-MINUTE, Basis::Rebooted, 0);
+    assert_eq!(daemon.vote(0, &[("b", WEEK), ("c", WEEK)]), (-MINUTE, WEEK));
+    assert_eq!(daemon.vote(0, &[("b", 0), ("c", 0)]), (0, 0));
+}
+
+#[test]
 fn a_clock_that_has_drifted_follows_the_majority() {
     let mut daemon = Daemon::start(MINUTE, Basis::Majority, MINUTE);
     assert_eq!(daemon.vote(MINUTE, &[("b", 0), ("c", 0)]), (0, 0));
