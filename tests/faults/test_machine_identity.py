@@ -14,8 +14,11 @@ from tests.harness import clients, hosts
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import Deployed, daemons_of, deployed, machine_of
+from tests.harness.machines import BUCKET, machines
+from tests.harness.objects import Objects
 from tests.harness.operated import SIZES
 from tests.harness.ports import listens
+from tests.simulation.layouts import ONE_DATANODE
 
 pytestmark = pytest.mark.hosts
 
@@ -171,6 +174,29 @@ def test_two_machines_swap_their_addresses_while_they_run_and_while_they_are_off
         cluster.objects.put(SIZES)
         assert not any("duplicate id" in problem for problem in cluster.problems())
     note(cluster.verify())
+
+
+@pytest.mark.virtual
+def test_a_datanode_that_moves_off_loopback_does_not_wait_for_itself(clusters: Clusters, note: Callable[[str], None]) -> None:
+    """SCM's probe of the former address reaches the new process, which listens on all addresses."""
+    network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
+    clusters.enter_context(network.entered())
+    cluster = machines(clusters, ONE_DATANODE, datanodes=1, on_images=False)
+    cluster.start_new(1)
+    cluster.until("SCM leaves safe mode", cluster.is_out_of_safe_mode)
+    cluster.admin.run("fs", "-mkdir", "-p", BUCKET)
+    objects, address = Objects(cluster), network.addresses[hosts.CLIENT]
+    objects.put(SIZES)
+    cluster.down("dn1", "scm1")
+    scm = f"{address}:{read_site(cluster.conf)['ozone.scm.names'].split(':')[1]}"
+    cluster.configure_all({"ozone.scm.names": scm, "ozone.scm.datanode.address": scm, "hdds.datanode.hostname": address})
+    began = time.monotonic()
+    cluster.up("scm1", "dn1")
+    cluster.await_registration("dn1")
+    seconds = time.monotonic() - began
+    assert cluster.admin.datanodes()["dn1"]["ipAddress"] == address
+    assert "is in use by" not in cluster.log("dn1"), f"registered after {seconds:.0f} s"
+    note(f"registered after {seconds:.0f} s; {objects.verify()}")
 
 
 @pytest.mark.virtual

@@ -1,5 +1,6 @@
 //! Checks that a call on port 9861 comes from the process that owns its datanode id.
 
+use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use hadoop_rpc::server::{CallContext, RpcError};
@@ -70,10 +71,22 @@ async fn decide(shared: &Shared, caller: &Caller) -> Result<String, (Outcome, Ma
             // The owner has changed during the probe. The caller tries again.
             Admission::NeedsProbe(owner) if probe.is_some() => return Err((Outcome::InUse, owner)),
             Admission::NeedsProbe(machine) => {
-                probe = Some(Probe { is_open: is_open(&machine).await, machine });
+                let is_open =
+                    !has_left_loopback(&caller.machine, &machine) && is_open(&machine).await;
+                probe = Some(Probe { is_open, machine });
             }
         }
     }
+}
+
+/// Whether the owner was on this machine's loopback address, and the caller has the same port at another address of this machine. A probe
+/// would then reach the caller itself, which listens on all addresses.
+fn has_left_loopback(caller: &Machine, owner: &Machine) -> bool {
+    let (Ok(new), Ok(old)) = (caller.ip.parse::<IpAddr>(), owner.ip.parse::<IpAddr>()) else {
+        return false;
+    };
+    let is_local = || UdpSocket::bind((new, 0)).is_ok();
+    old.is_loopback() && !new.is_loopback() && caller.port == owner.port && is_local()
 }
 
 /// Whether the machine's port accepts connections. That includes a process that is frozen or still opens its volumes, since it will continue to run.
