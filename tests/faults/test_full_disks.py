@@ -4,6 +4,8 @@ import pytest
 
 from tests.faults.erasure_coded import EC
 from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, of_datanodes, small_disks
+from tests.harness.objects import S3_BUCKET
+from tests.harness.operated import seconds_of
 from tests.harness.process import run
 from tests.harness.settings import RESERVING_ON_SMALL_DISKS
 
@@ -15,6 +17,7 @@ SMALL = [60_000, 60_000, 45_000, 700]
 LARGE = [300_000, 1_000_000, 2_500_000]
 # A refill stores less than the first fill, because the archive and the block metadata grow, and packs keep some deleted blocks.
 REFILLED_SHARE_MIN = 0.85
+REJECTION_SECONDS_MAX = 7
 NO_SPACE = "No space left on device"
 
 
@@ -38,6 +41,24 @@ def test_a_full_cluster_is_refilled_after_deletions(clusters, sizes, disk_bytes,
         cluster.delete_a_third()
         stored.append(cluster.fill(sizes, REFILLED_SHARE_MIN * stored[0]))
     note(f"full at {', '.join(str(size // MB) for size in stored)} MB; {cluster.verify()}")
+
+
+def test_a_write_to_a_full_cluster_fails_quickly(clusters, note):
+    cluster = small_disks(clusters, of_datanodes("/hdds"), DISK_BYTES)
+    cluster.serve()
+    cluster.fill(LARGE, DISK_BYTES / 2)
+    (sample := cluster.root / "sample").write_bytes(cluster.random.randbytes(MB))
+
+    def put_key() -> None:
+        done = cluster.admin.attempt("sh", "key", "put", f"/s3v{S3_BUCKET}/new", sample)
+        assert done.returncode and "out of space" in done.stderr, done.stderr
+
+    def put_object() -> None:
+        assert not cluster.put(MB, cluster.options.patience) and ": 503 " in cluster.last_error, cluster.last_error
+
+    seconds = [round(seconds_of(write), 1) for write in (put_key, put_object)]
+    assert max(seconds) <= REJECTION_SECONDS_MAX, seconds
+    note(f"rejected after {seconds} s")
 
 
 def test_deletions_free_space_in_open_containers(clusters, note):

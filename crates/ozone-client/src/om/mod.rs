@@ -74,6 +74,8 @@ impl Method {
 const CLIENT_VERSION: u32 = 3;
 /// How long a create or allocate is retried while SCM is in safe mode or has no pipeline, as by Java's client.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long an allocation is retried while datanodes are full. That covers writes that were only queued, whereas deletions take minutes to free space.
+const OUT_OF_SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between allocation retries while SCM is in safe mode or has no pipeline.
 const ALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -314,7 +316,8 @@ impl OmClient {
         *self.inner.observer.write() = Some(observer);
     }
 
-    /// Sets how long this client and its clones retry a write while SCM has no pipeline; 90 seconds by default.
+    /// Sets how long this client and its clones retry a write while SCM has no pipeline; 90 seconds by default. If datanodes are out of
+    /// space, it retries for at most 5 seconds.
     pub fn set_pipeline_timeout(&self, timeout: Duration) {
         *self.inner.pipeline_timeout.write() = timeout;
     }
@@ -377,13 +380,15 @@ impl OmClient {
                 Err(ClientError::Om(error)) if error.status == Status::ScmInSafeMode => error,
                 other => return other,
             };
+            let is_out_of_space = hdds_client::reserve::is_out_of_space(&error.message);
             // A block volume frees space instead of waiting for it.
-            if self.disk_request.is_some() && hdds_client::reserve::is_out_of_space(&error.message)
-            {
+            if self.disk_request.is_some() && is_out_of_space {
                 return Err(error.into());
             }
             let (reason, timeout) = if error.message.contains("SafeModePrecheck") {
                 ("SCM is in safe mode: not enough datanodes have reported yet", ALLOCATION_TIMEOUT)
+            } else if is_out_of_space {
+                (&*error.message, OUT_OF_SPACE_TIMEOUT.min(*self.inner.pipeline_timeout.read()))
             } else {
                 (&*error.message, *self.inner.pipeline_timeout.read())
             };
