@@ -1,10 +1,12 @@
 """The guards of a cluster that is set up by "Move from HDFS", through every interface. Only the gateways know the root bucket."""
 
+import concurrent.futures
 import json
 import os
 import pathlib
 import re
 import subprocess
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Mapping
@@ -44,11 +46,12 @@ class Site(Restorable):
         self.serve("httpfs", self.webhdfs, ROOT | {"ozonide.httpfs.http-address": self.webhdfs})
         self.serve("s3g", self.s3_address, {"ozone.s3g.http-address": self.s3_address, "ozone.s3g.webadmin.http-address": pages})
 
-    def serve(self, name: str, address: str, settings: Mapping[str, object]) -> None:
-        self.wait_for(name, lambda: listens(address), self.spawn(name, "--config", str(self.conf), *defined(settings), name))
+    def serve(self, daemon: str, address: str, settings: Mapping[str, object], name: str = "") -> None:
+        name = name or daemon
+        self.wait_for(name, lambda: listens(address), self.spawn(name, "--config", str(self.conf), *defined(settings), daemon))
 
-    def web(self, user: str, method: str, path: str, query: str, body: bytes | None = None) -> tuple[int, bytes]:
-        url = f"http://{self.webhdfs}/webhdfs/v1{path}?op={query}&user.name={user}"
+    def web(self, user: str, method: str, path: str, query: str, body: bytes | None = None, address: str = "") -> tuple[int, bytes]:
+        url = f"http://{address or self.webhdfs}/webhdfs/v1{path}?op={query}&user.name={user}"
         request = urllib.request.Request(url, body, {"Content-Type": "application/octet-stream"}, method=method)
         try:
             with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
@@ -137,6 +140,38 @@ class TestOverwrites:
             ]
         assert all(status == 400 and b"open for writing" in text for status, text in copies), copies
         assert (writer.returncode, site.web("alice", "GET", path, "OPEN")) == (0, (200, b"first second"))
+
+    def test_a_multipart_copy_onto_itself_undoes_no_append(self, site: Site) -> None:
+        site.team_file(path := "/multipart/pay")
+        upload = re.findall(r"<UploadId>(.*?)<", site.s3("alice", "POST", f"{path}?uploads")[1].decode())[0]
+
+        def copy_part() -> bytes:
+            text = site.s3("alice", "PUT", f"{path}?partNumber=1&uploadId={upload}", copy_source=f"/{LINK}{path}")[1].decode()
+            [etag] = re.findall(r"<ETag>(.*?)<", text)
+            return f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>".encode()
+
+        outdated = copy_part()
+        assert site.web("alice", "POST", path, "APPEND&data=true", b" and bonus")[0] == 200
+        status, text = site.s3("alice", "POST", f"{path}?uploadId={upload}", outdated)
+        assert site.web("alice", "GET", path, "OPEN")[1] == b"payroll and bonus"
+        assert status == 400 and b"InvalidPart" in text, text
+        assert b"<CompleteMultipartUploadResult" in site.s3("alice", "POST", f"{path}?uploadId={upload}", copy_part())[1]
+        assert site.web("alice", "GET", path, "OPEN")[1] == b"payroll and bonus"
+
+    def test_a_copy_of_an_uploaded_object_onto_itself_undoes_no_append(self, site: Site) -> None:
+        """The object has no mode, since its bucket enforces none. The append is acknowledged while the copy runs, unless the copy is fast."""
+        site.admin.run("sh", "bucket", "create", "/s3v/plain", "--layout", "FILE_SYSTEM_OPTIMIZED")
+        address = f"{HOST}:{free_ports(1)}"
+        site.serve("httpfs", address, {"ozonide.hdfs.root": "/s3v/plain", "ozonide.httpfs.http-address": address}, "plain-httpfs")
+        data = bytes(48 << 20)
+        assert sigv4.request(site.s3_address, "PUT", "/plain/log", "alice", "any", data)[0] == 200
+        headers = {"x-amz-copy-source": "/plain/log", "x-amz-checksum-algorithm": "SHA256"}
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            copy = pool.submit(sigv4.request, site.s3_address, "PUT", "/plain/log", "alice", "any", headers=headers)
+            while not copy.done() and "log" not in site.admin.run("admin", "om", "list-open-files", "--prefix", "/s3v/plain"):
+                time.sleep(0.01)
+            assert site.web("alice", "POST", "/log", "APPEND&data=true", b"tail", address)[0] == 200
+        assert sigv4.request(site.s3_address, "GET", "/plain/log", "alice", "any", headers={"range": f"bytes={len(data) - 1}-"})[1] == b"\0tail"
 
     def test_javas_forced_put_keeps_the_permissions(self, site: Site, client: Client) -> None:
         client.add_ozone_jars()

@@ -8,7 +8,7 @@ use http::{Extensions, HeaderMap, HeaderValue};
 use om_proto::BucketLayoutProto;
 use om_proto::inode::property::PERMISSION;
 use om_proto::object::ETAG;
-use om_proto::s3::{CHECKSUM, VERSIONING};
+use om_proto::s3::{CHECKSUM, SOURCE_GENERATION, VERSIONING};
 use ozone_client::OzoneClient;
 use ozone_client::key::{Condition, Key, KeySummary, NewKey, gdpr};
 use s3s::dto::*;
@@ -37,6 +37,8 @@ const SHORT_COPY_BYTES_MAX: u64 = 8 << 20;
 /// How long a copy into a versioned bucket delays its response, so that the new version id can
 /// still be sent as a header. SDKs time out after 30 to 60 s.
 const VERSION_ID_WAIT: Duration = Duration::from_secs(20);
+
+const CHANGED_MEANWHILE: &str = "the object has changed while it was copied to itself";
 
 /// The source object of a copy.
 struct Source {
@@ -129,8 +131,7 @@ fn changed_meanwhile(error: S3Error) -> S3Error {
     if !matches!(error.code(), S3ErrorCode::NoSuchKey | S3ErrorCode::PreconditionFailed) {
         return error;
     }
-    let text = "the object has changed while it was copied to itself";
-    S3Error::with_message(S3ErrorCode::ServiceUnavailable, text)
+    S3Error::with_message(S3ErrorCode::ServiceUnavailable, CHANGED_MEANWHILE)
 }
 
 fn replaces_metadata(input: &CopyObjectInput) -> bool {
@@ -288,19 +289,32 @@ impl Service {
         &self,
         request: S3Request<CopyObjectInput>,
     ) -> S3Result<S3Response<CopyObjectOutput>> {
-        let (client, input) = (self.client(&request)?, &request.input);
+        match self.try_copy(&request, true).await {
+            Err(error) if error.message() == Some(CHANGED_MEANWHILE) => {
+                Box::pin(self.try_copy(&request, false)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn try_copy(
+        &self,
+        request: &S3Request<CopyObjectInput>,
+        is_first: bool,
+    ) -> S3Result<S3Response<CopyObjectOutput>> {
+        let (client, input) = (self.client(request)?, &request.input);
         let conditions = Conditions {
             if_match: input.copy_source_if_match.clone(),
             if_none_match: input.copy_source_if_none_match.clone(),
             if_modified_since: input.copy_source_if_modified_since.clone(),
             if_unmodified_since: input.copy_source_if_unmodified_since.clone(),
         };
-        let source = self.find_source(&request, &input.copy_source, conditions).await?;
-        let target = self.copy_target(&request, &client, &source.object).await?;
+        let source = self.find_source(request, &input.copy_source, conditions).await?;
+        let target = self.copy_target(request, &client, &source.object).await?;
         let headers = source.headers(&target.new.metadata, target.customer.as_ref());
         let (key, size) = (&source.object.key, source.object.size);
         let (from, to) = ((&input.copy_source, key), (&*input.bucket, &*input.key));
-        let replaces_source = self.replaces_source(&request, from, to).await?;
+        let replaces_source = self.replaces_source(request, from, to).await?;
         let committed = |written: Written, headers| {
             let (etag, version) = (&written.0.etag, written.1.as_deref());
             Events::of(&request.extensions).created(
@@ -341,11 +355,11 @@ impl Service {
         let sums = Sums::of(checksum.unwrap_or(checksums::DEFAULT));
         let stored_size = target.new.size;
         let Target { new, tags, condition, secret, .. } = target;
-        let bucket = self.bucket_of_request(&request, &input.bucket).await.ok();
-        // The copy must not undo an append that begins while it runs.
+        let bucket = self.bucket_of_request(request, &input.bucket).await.ok();
+        // The copy must not undo an append that begins while it runs. If only S3 clients compete for the object, the last writer wins.
         let guards_source = replaces_source
             && condition == Condition::None
-            && may_grow(key)
+            && (is_first || may_grow(key))
             && bucket
                 .as_ref()
                 .is_some_and(|it| it.layout == BucketLayoutProto::FileSystemOptimized);
@@ -383,7 +397,7 @@ impl Service {
         };
         let source = self.find_source(&request, &input.copy_source, conditions).await?;
         let (from, to) = ((&input.copy_source, &source.object.key), (&*input.bucket, &*input.key));
-        self.replaces_source(&request, from, to).await?;
+        let replaces_source = self.replaces_source(&request, from, to).await?;
         let size = source.object.size;
         let range = match input.copy_source_range.as_deref() {
             None => 0..size,
@@ -399,7 +413,10 @@ impl Service {
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
         let start = Instant::now();
-        let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
+        let mut writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
+        if replaces_source {
+            writer.set_property(SOURCE_GENERATION, source.object.key.generation.to_string());
+        }
         self.metrics.copies.metadata.took(start.elapsed());
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use md5::{Digest, Md5};
-use om_proto::s3::CHECKSUM;
+use om_proto::s3::{CHECKSUM, SOURCE_GENERATION};
 use om_proto::{
     KeyArgs, KeyInfo, KeyLocation, MultipartUploadCompleteRequest, MultipartUploadCompleteResponse,
     Part, PartKeyInfo, Status,
@@ -58,6 +58,14 @@ impl Write for MultipartUploadCompleteRequest {
         let (size, blocks) = failure.check_parts(&self.parts_list, &parts)?;
         if tx.ns.has_level(FeatureLevel::INTEGRITY) && key::length_of(&blocks) != size {
             let why = ". The blocks of a part do not add up to its size; upload the parts again.";
+            return Err(failure.of(Status::InvalidPart, why).into());
+        }
+        if tx.ns.has_level(FeatureLevel::ACCOUNT)
+            && bucket.layout.is_tree()
+            && existing.as_ref().is_some_and(|key| has_outdated_copy(&self.parts_list, &parts, key))
+        {
+            let why =
+                ". The key has changed since a part was copied from it; copy the parts again.";
             return Err(failure.of(Status::InvalidPart, why).into());
         }
         let open_row = super::open_row(&bucket, &args.key_name, &upload);
@@ -116,6 +124,14 @@ impl Write for MultipartUploadCompleteRequest {
             }));
         Ok(())
     }
+}
+
+/// Whether a named part is a copy of an earlier state of the file that the upload replaces. The completion would then undo an append.
+fn has_outdated_copy(named: &[Part], parts: &[PartKeyInfo], file: &KeyInfo) -> bool {
+    let named = named.iter().filter_map(|it| parts::in_list(parts, it.part_number));
+    named
+        .filter_map(|part| key::metadata(&part.part_key_info, SOURCE_GENERATION))
+        .any(|generation| generation.parse().ok() != file.update_id)
 }
 
 /// Rejects an upload whose S3 ACL Block Public Access has come to deny since it began. Apply reports a missing upload.
