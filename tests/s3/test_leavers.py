@@ -101,7 +101,8 @@ def test_ending_the_sessions_of_a_user_leaves_their_keys_and_other_users(cluster
     cluster.client(user, signature_version="s3").list_buckets()
 
 
-def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster) -> None:
+@pytest.mark.parametrize("claim", ["sub", "preferred_username", "email"])
+def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster, claim: str) -> None:
     with Provider(cluster.root) as provider:
         federated = cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage").strip()
         staff = {"ForAnyValue:StringEquals": {f"{provider.name}:groups": "staff"}}
@@ -109,9 +110,9 @@ def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster) 
         _, arn = add_role(cluster, policy(trust))
         _, further = add_role(cluster, trusting(arn))
 
-        def log_in(subject: str, age_seconds: int | None = 0) -> Credentials:
+        def log_in(name: str, age_seconds: int | None = 0) -> Credentials:
             issued = {} if age_seconds is None else {"iat": int(time.time()) - age_seconds}
-            sts, token = cluster.client_of(None, "sts"), provider.token(sub=subject, **issued)
+            sts, token = cluster.client_of(None, "sts"), provider.token(**{"sub": f"id-of-{name}", claim: name}, **issued)
             return sts.assume_role_with_web_identity(RoleArn=arn, RoleSessionName="test", WebIdentityToken=token)["Credentials"]
 
         ann, bob = log_in("ann"), log_in("bob")

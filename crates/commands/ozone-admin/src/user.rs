@@ -71,7 +71,7 @@ pub enum UserCommand {
     EndSessions {
         #[command(flatten)]
         service: Service,
-        /// Name of the user; with --provider, the claim `sub` of their tokens
+        /// Name of the user; with --provider, the claim `sub`, `preferred_username` or `email` of their tokens
         user: String,
         /// Issuer of the OpenID Connect provider at which the person logs in
         #[arg(long, value_name = "ISSUER")]
@@ -113,9 +113,9 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             session.block_on(async { Ok(Identities(&client).end_sessions(&user).await?) })
         }
         UserCommand::EndSessions { user: subject, provider: Some(issuer), .. } => {
-            // The cluster keeps no list of a provider's users, so it cannot reject a login name that was given by mistake.
+            // The cluster keeps no list of a provider's users, so it cannot reject a misspelled name.
             stderr_line!(
-                "Ending the sessions of tokens whose claim `sub` is exactly {subject:?}; a login name is usually another claim"
+                "Ending the sessions of tokens whose claim `sub`, `preferred_username` or `email` is exactly {subject:?}"
             );
             let person = WebIdentity { provider: provider_name(&issuer).to_owned(), subject };
             session.block_on(async {

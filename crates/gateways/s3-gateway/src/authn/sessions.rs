@@ -4,7 +4,7 @@
 //! under the secrets that the session depends on: the access key, or the role and whatever assumed it. So a modified token has a
 //! different secret, and revoking any of them ends the session.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
 use base64::Engine as _;
@@ -30,6 +30,8 @@ const COMPRESSED: &str = "z.";
 /// The claims that every release has kept in a session.
 pub const RELEASED_CLAIMS: [&str; 7] =
     ["aud", "azp", "email", "groups", "oaud", "preferred_username", "sub"];
+/// The claims besides `sub` by which an administrator can name the person whose sessions end.
+const LOGIN_CLAIMS: [&str; 2] = ["preferred_username", "email"];
 /// The entry of [`RoleSession::claims`] with the names of the claims whose values are unknown.
 pub const WITHHELD: &str = "_withheld";
 
@@ -200,6 +202,12 @@ impl Session {
 /// Returns the string that the user's secret signs to derive the temporary secret for `token`.
 pub fn text_of(token: &str) -> String {
     format!("{SESSION_TEXT_PREFIX}{token}")
+}
+
+/// The origins that stand for the login names in the `claims` of a session.
+pub fn login_origins(provider: &str, claims: &BTreeMap<String, Vec<String>>) -> BTreeSet<String> {
+    let names = LOGIN_CLAIMS.into_iter().filter_map(|claim| claims.get(claim)?.first());
+    names.map(|name| format!("{provider}:{name}")).collect()
 }
 
 /// Returns the session token of a request, from its headers or its query.

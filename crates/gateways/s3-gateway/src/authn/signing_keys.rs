@@ -2,10 +2,12 @@
 //! a user's secret: it requests the SigV4 signing key for one day from the OM, and caches that key
 //! briefly.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
+use futures_util::future::try_join_all;
 use om_proto::identity::{Entry, Response, Signing, Subject};
 use om_proto::{Status, rejections};
 use ozone_client::s3_secret::SignFor;
@@ -151,15 +153,19 @@ impl Keys {
         Ok(found.map_err(unknown_key)?.policies.into_iter().map(|it| it.name).collect())
     }
 
-    /// When the sessions of a provider's subject were last ended, in milliseconds since 1970, or 0.
+    /// When the sessions of any of these `origins` of a provider were last ended, in milliseconds since 1970, or 0.
     ///
     /// # Errors
     /// The provider was deleted, or the OM request failed.
-    pub async fn sessions_ended(&self, provider: &str, origin: &str) -> S3Result<u64> {
-        let session = RoleSession { origin: origin.to_owned(), ..RoleSession::default() };
-        let sources = vec![Source::Provider(provider.to_owned())];
-        let found = self.sign(sources, Some(&session), SignFor::Text(String::new())).await;
-        Ok(found.map_err(unknown_key)?.users.first().map_or(0, |it| it.sessions_ended))
+    pub async fn sessions_ended(&self, provider: &str, origins: BTreeSet<String>) -> S3Result<u64> {
+        let lookups = origins.into_iter().map(|origin| async move {
+            let session = RoleSession { origin, ..RoleSession::default() };
+            let sources = vec![Source::Provider(provider.to_owned())];
+            self.sign(sources, Some(&session), SignFor::Text(String::new())).await
+        });
+        let found = try_join_all(lookups).await.map_err(unknown_key)?;
+        let users = found.iter().filter_map(|it| it.users.first());
+        Ok(users.map(|it| it.sessions_ended).max().unwrap_or(0))
     }
 
     /// Returns the current documents of the named policies that narrow a session. The session ends when one of them is deleted, because it
@@ -195,7 +201,18 @@ impl Keys {
         session: &Session,
         token: &str,
     ) -> S3Result<(String, Credential)> {
-        let text = SignFor::Text(sessions::text_of(token));
+        let mut text = sessions::text_of(token);
+        // The OM makes the secret depend on the ending of the subject's sessions. It does not know the subject's login names.
+        if let Some((assumed, provider)) =
+            session.role.as_ref().and_then(|it| Some((it, it.provider()?)))
+        {
+            let origins = sessions::login_origins(provider, &assumed.claims);
+            match self.sessions_ended(provider, origins).await? {
+                0 => {}
+                ended => text = format!("{text}\n{ended}"),
+            }
+        }
+        let text = SignFor::Text(text);
         let (secret, credential) = match &session.role {
             None => self.sign_with_key(&session.user, text).await?,
             Some(assumed) => {

@@ -18,7 +18,7 @@ use super::claims::{ClaimKeys, tags_of, transitive_keys};
 use super::form::Parameters;
 use super::sts::{Assumption, not_trusted};
 use super::xml::{self, denied, failed, invalid, text};
-use crate::authn::sessions::{Source, WITHHELD};
+use crate::authn::sessions::{Source, WITHHELD, login_origins};
 use crate::authn::signing_keys::Keys;
 use crate::authz::condition_keys::context_of;
 use crate::http::errors::excerpt;
@@ -93,9 +93,11 @@ async fn check_not_ended(
     keys: &Keys,
     provider: &str,
     origin: &str,
-    token: &Claims,
+    (token, claims): (&Claims, &ClaimKeys),
 ) -> S3Result<()> {
-    let ended = keys.sessions_ended(provider, origin).await? / 1000;
+    let mut origins = login_origins(provider, &claims.for_session());
+    origins.insert(origin.to_owned());
+    let ended = keys.sessions_ended(provider, origins).await? / 1000;
     let cause = match token.get("iat").and_then(serde_json::Value::as_f64) {
         Some(issued) if (issued as u64) < ended => " after the token was issued",
         None if ended != 0 => ", and the token has no iat to show that it was issued later",
@@ -207,7 +209,7 @@ impl Issuers {
         let audience = verified.clients().into_iter().next().unwrap_or_default();
         let session = assumption.issue(None).await?;
         // This is checked after the session is issued, so that any later ending of the subject's sessions includes this one.
-        check_not_ended(keys, name, &origin, &verified).await?;
+        check_not_ended(keys, name, &origin, (&verified, &claims)).await?;
         Ok(session
             + &text("SubjectFromWebIdentityToken", subject)
             + &text("Audience", &audience)
