@@ -12,8 +12,10 @@ from tests.harness.objects import Objects
 from tests.harness.restorable import Restorable, restorable
 from tests.harness.settings import NO_ARCHIVE
 from tests.s3.errors import assert_fails
-from tests.s3.gateway import S3Cluster
-from tests.s3.guards import VARIABLES, guards, restart
+from tests.s3.gateway import S3Cluster, policy
+from tests.s3.guards import SETTING, VARIABLES, add_gateway, guards, restart, switch
+from tests.s3.principals import REVOCATION_TIMEOUT_SECONDS, add_role
+from tests.s3.provider import Provider
 
 BOTH = {"accessControl": True, "singleAccount": True, "administrator": None}
 
@@ -67,3 +69,40 @@ def test_a_released_cluster_stores_its_access_control_once_the_upgrade_is_finali
     restart(cluster, {})
     assert_fails("InvalidAccessKeyId", cluster.client("nobody").list_buckets)
     assert not guards(cluster)["singleAccount"]
+
+
+def with_an_older_gateway(clusters, previous) -> tuple[S3Cluster, str]:
+    cluster = clusters.add(S3Cluster(clusters.binary, clusters.directory("mixed"), {}, "--datanodes", "1"))
+    restart(cluster, VARIABLES)
+    cluster.binary = str(previous)
+    address = add_gateway(cluster, "older", {SETTING: "true"})
+    cluster.binary = str(clusters.binary)
+    return cluster, address
+
+
+def test_an_older_gateway_admits_no_user_of_a_single_account(clusters, previous):
+    cluster, older = with_an_older_gateway(clusters, previous)
+    assert sigv4.request(older, "PUT", "/before", "ann", cluster.secret("ann"))[0] == 200
+    switch(cluster, "enable", "single-account")
+    assert sigv4.request(older, "PUT", "/after", "bob", cluster.secret("bob"))[0] == 403
+
+
+def test_an_older_gateway_accepts_no_ended_session(clusters, previous):
+    cluster, older = with_an_older_gateway(clusters, previous)
+    with Provider(cluster.root) as provider:
+        federated = cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage").strip()
+        is_ann = {"StringEquals": {f"{provider.name}:sub": "ann"}}
+        trust = {"Effect": "Allow", "Principal": {"Federated": federated}, "Action": "sts:AssumeRoleWithWebIdentity", "Condition": is_ann}
+        _, arn = add_role(cluster, policy(trust))
+        sts = cluster.client_of(None, "sts")
+        session = sts.assume_role_with_web_identity(RoleArn=arn, RoleSessionName="test", WebIdentityToken=provider.token())["Credentials"]
+        provider.shutdown()
+
+    def lists() -> bool:
+        token = {"x-amz-security-token": session["SessionToken"]}
+        return sigv4.request(older, "GET", "/", session["AccessKeyId"], session["SecretAccessKey"], headers=token)[0] == 200
+
+    assert lists()
+    cluster.ozone("admin", "user", "end-sessions", "ann", "--provider", provider.issuer)
+    time.sleep(REVOCATION_TIMEOUT_SECONDS)
+    assert not lists()

@@ -6,12 +6,15 @@ from typing import Any
 
 import pytest
 
+from tests.harness.configuration import read_site, write_site
+from tests.harness.ports import HOST, free_ports, listens
 from tests.s3.gateway import Client, S3Cluster, policy
 from tests.s3.principals import add_user
 
 ADMIN = {"AccessKeyId": "admin", "SecretAccessKey": "secret-of-admin"}
 VARIABLES = {"OZONIDE_ACCESS_KEY": ADMIN["AccessKeyId"], "OZONIDE_SECRET_KEY": ADMIN["SecretAccessKey"]}
 SINGLE_ACCOUNT = VARIABLES | {"OZONIDE_SINGLE_ACCOUNT": "true"}
+SETTING = "ozonide.s3.access.control"
 KEY_FILE = "ozonide.security.key.file"
 # The manual promises that a gateway follows a change of the guards, or of a bucket's settings, within a second.
 FOLLOW_SECONDS = 1.1
@@ -23,6 +26,16 @@ def restart(cluster: S3Cluster, variables: dict[str, str]) -> None:
         for name, value in variables.items():
             patch.setenv(name, value)
         cluster.start()
+
+
+def add_gateway(cluster: S3Cluster, name: str, settings: dict[str, str]) -> str:
+    """Starts a further S3 gateway, and returns its address."""
+    address, site = f"{HOST}:{free_ports(1)}", read_site(cluster.conf)
+    site.pop(SETTING, None)
+    own = {"ozone.s3g.http-address": address, "ozone.s3g.http-bind-host": HOST, "ozone.s3g.webadmin.http.enabled": "false"}
+    write_site(cluster.root / "conf" / name, site | own | settings)
+    cluster.wait_for(name, lambda: listens(address), cluster.spawn(name, "--config", str(cluster.root / "conf" / name), "s3g"))
+    return address
 
 
 def guards(cluster: S3Cluster) -> dict[str, Any]:

@@ -9,14 +9,12 @@ import pytest
 
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
-from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.ports import HOST, free_ports
 from tests.harness.sigv4 import request
 from tests.s3.errors import assert_denied, assert_fails
 from tests.s3.gateway import ACCESS_CONTROL, S3Cluster, exported, policy, unique
-from tests.s3.guards import ADMIN, FOLLOW_SECONDS, VARIABLES, guards, restart, switch
+from tests.s3.guards import ADMIN, FOLLOW_SECONDS, SETTING, VARIABLES, add_gateway, guards, restart, switch
 from tests.s3.principals import add_user, deny
-
-SETTING = "ozonide.s3.access.control"
 
 
 @pytest.fixture
@@ -31,16 +29,6 @@ def stranger_lists(address: str) -> int:
 
 def problems(cluster: S3Cluster) -> str:
     return json.dumps([it for it in json.loads(cluster.attempt("admin", "status", "--json").stdout)["problems"] if "S3 gateway" in it["subject"]])
-
-
-def add_gateway(cluster: S3Cluster, name: str, settings: dict[str, str]) -> str:
-    """Starts a further S3 gateway, and returns its address."""
-    address, site = f"{HOST}:{free_ports(1)}", read_site(cluster.conf)
-    site.pop(SETTING, None)
-    own = {"ozone.s3g.http-address": address, "ozone.s3g.http-bind-host": HOST, "ozone.s3g.webadmin.http.enabled": "false"}
-    write_site(cluster.root / "conf" / name, site | own | settings)
-    cluster.wait_for(name, lambda: listens(address), cluster.spawn(name, "--config", str(cluster.root / "conf" / name), "s3g"))
-    return address
 
 
 def test_a_start_without_the_variables_keeps_access_control_and_the_administrator(own: S3Cluster) -> None:
@@ -72,6 +60,19 @@ def test_an_administrator_who_is_named_before_the_finalization_is_stored_after_i
     restart(own, {"OZONIDE_ACCESS_KEY": "boss", "OZONIDE_SECRET_KEY": "secret-of-boss"})
     own.ozone("admin", "om", "finalizeupgrade")
     own.wait_for("the new administrator", lambda: guards(own)["administrator"] == "boss")
+
+
+@pytest.mark.parametrize("listed", ["bob", "*"])
+def test_a_disabled_user_is_no_administrator(own: S3Cluster, listed: str) -> None:
+    restart(own, VARIABLES)
+    own.secret("bob")
+    own.ozone("admin", "user", "disable", "bob")
+    own.settings |= {"ozone.administrators": listed}
+    restart(own, VARIABLES)
+    commands = [("admin", "user", "enable", "bob"), ("admin", "user", "add", "accomplice"), ("admin", "group", "create", "staff")]
+    assert all(own.attempt(*words, HADOOP_USER_NAME="bob").returncode for words in commands)
+    own.ozone(*commands[0])
+    assert not any(own.attempt(*words, HADOOP_USER_NAME="bob").returncode for words in commands)
 
 
 def test_an_administrator_is_not_disabled_and_outlives_a_revoked_secret(own: S3Cluster) -> None:

@@ -63,7 +63,7 @@ impl OzoneClient {
     /// of a request.
     ///
     /// # Errors
-    /// `ACCESS_ID_NOT_FOUND`; `PERMISSION_DENIED` unless an administrator asks; or see
+    /// `ACCESS_ID_NOT_FOUND`; `PERMISSION_DENIED` unless an administrator asks, and in a single account; or see
     /// [`ClientError`].
     pub async fn sign_for_s3(
         &self,

@@ -39,4 +39,4 @@ pub mod usage;
 pub mod versions;
 
 pub use protected_directories::ProtectedDirectories;
-pub use settings::{Admins, Authorizer, Rules, SEALED, StoredAdmin, Vault};
+pub use settings::{Admins, Authorizer, Rules, SEALED, StoredUsers, Vault};

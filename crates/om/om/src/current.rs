@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use om_core::TableCache;
+use om_core::{Rules, TableCache};
 use ozone_db::{DbError, MemoryStore};
 
 /// A replaceable reference to the table cache. An operation loads it once and keeps it, because a
@@ -34,10 +34,12 @@ impl CurrentTables {
         Some(self.get()).filter(|tables| !Arc::ptr_eq(tables, &self.0.none))
     }
 
-    /// Recognizes the administrator that the guards name. It does not keep the database open.
-    pub fn stored_admin(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
+    /// Lets `rules` look up the stored administrator and the disabled users. That does not keep the database open.
+    pub fn connect(&self, rules: &Rules) {
         let tables = Arc::downgrade(&self.0);
-        move |user| tables.upgrade().is_some_and(|it| it.now.load().is_stored_admin(user))
+        rules
+            .stored_users
+            .connect(move |question| tables.upgrade().is_some_and(|it| question(&it.now.load())));
     }
 
     /// The error of a read of `om.db` that failed at most `age` ago.

@@ -181,7 +181,7 @@ impl Opened<'_> {
                 Arc::new(Tokens::new(tables, self.raft.clone(), secrets, names, &self.settings));
             Ok(Secured { security, tokens })
         };
-        self.settings.rules.stored_admin.connect(self.storage.installer.tables.stored_admin());
+        self.storage.installer.tables.connect(&self.settings.rules);
         Ok(Arc::new(AccessControl {
             settings: self.settings.clone(),
             groups: self.storage.groups.clone(),

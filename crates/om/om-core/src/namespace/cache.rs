@@ -36,12 +36,14 @@ use crate::rows::tracking::Tracking;
 
 mod compared;
 mod derived;
+mod disabled_users;
 mod known_rows;
 mod renewals;
 mod resident;
 mod restore_peaks;
 mod vacancies;
 mod version_floors;
+use disabled_users::DisabledUsers;
 pub(crate) use known_rows::KnownRows;
 pub use renewals::Renewals;
 pub(crate) use resident::Resident;
@@ -239,6 +241,7 @@ pub struct TableCache {
     inode_settings: AtomicBool,
     /// Decoded, since each authorization asks for them.
     guards: RwLock<Guards>,
+    pub(crate) disabled_users: DisabledUsers,
     /// The leases of HDFS clients.
     pub renewals: Renewals,
     pub(crate) restore_peaks: RestorePeaks,
@@ -273,6 +276,7 @@ impl TableCache {
                 attributes::may_have(bucket, PREFIX)
             })),
             guards: RwLock::new(guards.unwrap_or_else(|_| guards::strictest())),
+            disabled_users: DisabledUsers::load(&*store),
             renewals: Renewals::default(),
             restore_peaks: RestorePeaks::default(),
             snapshots: SharedCatalog::load(&*store),
@@ -306,7 +310,7 @@ impl TableCache {
     }
 
     /// Whether the guards name this user as an administrator.
-    pub fn is_stored_admin(&self, user: &str) -> bool {
+    pub(crate) fn is_stored_admin(&self, user: &str) -> bool {
         !user.is_empty() && self.guards.read().administrator == user
     }
 
@@ -466,6 +470,9 @@ impl TableCache {
             let (name, is_put) = (key.clone(), value.is_some());
             if slot == tables::PREFIX.slot {
                 self.prefixes.store(true, Ordering::Release);
+            }
+            if slot == tables::IDENTITY.slot {
+                self.disabled_users.update(&key, value.as_deref());
             }
             if slot == tables::META_SLOT && key == tables::GUARDS_KEY {
                 let stored = guards::decode(value.as_deref());

@@ -161,6 +161,8 @@ pub static VERSION: Table<KeyInfo> = Table::new(23);
 pub static USER_POLICY: Table<UserPolicies> = Table::new(24);
 /// The prefix that precedes a group's name in the rows of [`USER_POLICY`].
 pub const GROUP_PREFIX: &str = "\0group/";
+/// The prefix that precedes a user's name in the rows of [`IDENTITY`].
+pub(crate) const USER_PREFIX: &str = "user/";
 
 /// `/<local id>`: blocks that clients hold for small keys, see [`crate::rules::reserved`]. Only Ozonide
 /// has this table.

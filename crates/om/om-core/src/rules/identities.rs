@@ -25,9 +25,9 @@ use prost::Message;
 use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rows::tables::{IDENTITY, S3_SECRET, Table};
+use crate::rows::tables::{IDENTITY, S3_SECRET, Table, USER_PREFIX};
 
-pub(crate) const USER: &str = "user/";
+pub(crate) const USER: &str = USER_PREFIX;
 pub(crate) const KEY: &str = "key/";
 pub(crate) const GROUP: &str = "group/";
 pub(crate) const POLICY: &str = "policy/";
@@ -197,6 +197,11 @@ pub(crate) fn group(ns: &Namespace<'_>, name: &str) -> Result<Option<Group>, DbE
 /// When the sessions of a provider's subject were last ended, or 0.
 pub(crate) fn sessions_ended(ns: &Namespace<'_>, origin: &str) -> Result<u64, DbError> {
     Ok(if let Some(Kind::SessionsEnded(time)) = get(ns, SESSIONS, origin)? { time } else { 0 })
+}
+
+/// Whether the sessions of any subject of a provider were ever ended.
+pub(crate) fn has_ended_sessions(ns: &Namespace<'_>, provider: &str) -> Result<bool, DbError> {
+    ns.has_prefix(IDENTITY.slot, &row(SESSIONS, &format!("{provider}:")))
 }
 
 /// Returns the key that signs the temporary secrets of a person's sessions. Ending the sessions changes this key, so a session needs neither a

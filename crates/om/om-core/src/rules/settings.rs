@@ -11,9 +11,11 @@ use std::sync::{Arc, OnceLock};
 use om_proto::Status;
 
 use crate::OmError;
+use crate::namespace::cache::TableCache;
 use crate::rows::agreed::Agreed;
 use crate::rules::caller::Caller;
 use crate::rules::rights::Ranger;
+use crate::rules::rights::users::short_name;
 
 /// What decides on requests if authorization is enforced.
 #[derive(Clone, Debug)]
@@ -56,26 +58,42 @@ impl Admins {
     }
 }
 
-type IsAdmin = Box<dyn Fn(&str) -> bool + Send + Sync>;
+type Ask = Box<dyn Fn(&dyn Fn(&TableCache) -> bool) -> bool + Send + Sync>;
 
-/// Recognizes the administrator that the cluster's guards name. The settings are read before the tables are open.
+/// What the tables say about administrators: whom the guards name, and who is disabled. The settings are read before the tables are open.
 #[derive(Clone, Default)]
-pub struct StoredAdmin(Arc<OnceLock<IsAdmin>>);
+pub struct StoredUsers(Arc<OnceLock<Ask>>);
 
-impl StoredAdmin {
-    /// Makes this and all its clones ask `is_admin`.
-    pub fn connect(&self, is_admin: impl Fn(&str) -> bool + Send + Sync + 'static) {
-        self.0.get_or_init(|| Box::new(is_admin));
+impl StoredUsers {
+    /// Makes this and all its clones pass their questions to `ask`, which puts them to the current tables.
+    pub fn connect(
+        &self,
+        ask: impl Fn(&dyn Fn(&TableCache) -> bool) -> bool + Send + Sync + 'static,
+    ) {
+        self.0.get_or_init(|| Box::new(ask));
     }
 
-    fn is(&self, caller: &Caller<'_>) -> bool {
-        self.0.get().is_some_and(|is_admin| is_admin(caller.user))
+    fn ask(&self, question: impl Fn(&TableCache) -> bool) -> bool {
+        self.0.get().is_some_and(|ask| ask(&question))
+    }
+
+    fn is_admin(&self, caller: &Caller<'_>) -> bool {
+        self.ask(|tables| tables.is_stored_admin(caller.user))
+    }
+
+    /// Whether the caller is disabled under any of their names.
+    fn is_disabled(&self, caller: &Caller<'_>) -> bool {
+        let Caller { user, principal, rules, .. } = *caller;
+        self.ask(|tables| {
+            tables.disabled_users.any(user, |name| name == user || short_name(rules, name) == user)
+                || tables.disabled_users.any(principal, |name| name == principal)
+        })
     }
 }
 
-impl std::fmt::Debug for StoredAdmin {
+impl std::fmt::Debug for StoredUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("StoredAdmin")
+        f.write_str("StoredUsers")
     }
 }
 
@@ -138,20 +156,27 @@ impl Rules {
         }
     }
 
-    /// Whether the caller is an Ozone administrator.
+    /// Whether the caller is an Ozone administrator. A disabled user is no administrator of any kind, whatever the settings list.
     pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
-        self.admins.include(caller) || self.stored_admin.is(caller)
+        (self.admins.include(caller) || self.stored_users.is_admin(caller))
+            && !self.stored_users.is_disabled(caller)
+    }
+
+    /// Whether the caller may read everything.
+    pub(crate) fn is_read_only_admin(&self, caller: &Caller<'_>) -> bool {
+        self.read_only_admins.include(caller) && !self.stored_users.is_disabled(caller)
     }
 
     /// Whether the caller is an administrator of either kind by their name or group, and not only because all users are.
     pub(crate) fn names_admin(&self, caller: &Caller<'_>) -> bool {
-        self.stored_admin.is(caller)
+        self.stored_users.is_admin(caller)
             || [&self.admins, &self.s3_admins].iter().any(|it| it.lists(caller) == Some(true))
     }
 
     /// Whether the caller may manage the S3 secrets of all users.
     pub fn is_s3_admin(&self, caller: &Caller<'_>) -> bool {
-        self.s3_admins.include(caller) || !self.has_own_s3_admins && self.stored_admin.is(caller)
+        let is_stored = || !self.has_own_s3_admins && self.stored_users.is_admin(caller);
+        (self.s3_admins.include(caller) || is_stored()) && !self.stored_users.is_disabled(caller)
     }
 }
 
@@ -191,8 +216,8 @@ pub struct Rules {
     pub s3_admins: Admins,
     /// Whether `ozone.s3.administrators` is set.
     pub has_own_s3_admins: bool,
-    /// One more of `admins`.
-    pub stored_admin: StoredAdmin,
+    /// One more of `admins`, and the users who are none.
+    pub stored_users: StoredUsers,
     /// `ozone.readonly.administrators` and groups: who may see everything.
     pub read_only_admins: Admins,
     /// The user of `ozone.recon.kerberos.principal`, who may follow all changes of the database.
@@ -244,7 +269,7 @@ impl Default for Rules {
             admins: Admins::default(),
             s3_admins: Admins::default(),
             has_own_s3_admins: false,
-            stored_admin: StoredAdmin::default(),
+            stored_users: StoredUsers::default(),
             read_only_admins: Admins::default(),
             recon: None,
             blacklist: Admins::default(),

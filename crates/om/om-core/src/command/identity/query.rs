@@ -200,6 +200,12 @@ fn sign(
             Signer::Provider(name) => {
                 let provider = identities::provider(ns, name)?
                     .ok_or_else(|| unknown(format!("The provider {name} was deleted")))?;
+                // A gateway of an earlier release does not say whose session this is, so it would accept one that has ended.
+                if signing.origin.is_empty() && identities::has_ended_sessions(ns, name)? {
+                    return Err(unknown(format!(
+                        "Sessions of the provider {name} were ended, which this gateway's release does not support; upgrade it"
+                    )));
+                }
                 response.providers.push(provider.clone());
                 let sessions_ended = identities::sessions_ended(ns, &signing.origin)?;
                 let name = signing.origin.clone();

@@ -44,8 +44,7 @@ pub(super) fn prepare_change(change: &UserChange, caller: &Caller<'_>) -> Result
     check_tags(&change.tags)
 }
 
-/// The error for disabling an administrator. No policy applies to administrators at the Ozone Manager, so a disabled one could still do
-/// everything, including enabling the user again.
+/// The error for disabling an administrator. That would end the role, and could leave the cluster without an administrator or stop a gateway.
 fn administrator_is_exempt(name: &str) -> Failure {
     invalid(format!(
         "{name} is an administrator, and so cannot be disabled. First take the name out of ozone.administrators and \

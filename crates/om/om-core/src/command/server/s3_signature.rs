@@ -76,6 +76,11 @@ pub(crate) fn read(
         );
         return Err(Failure::new(Status::PermissionDenied, message));
     }
+    // Only the gateways of earlier releases verify signatures with this request, and they would treat each user as an account.
+    if request.text.as_deref() != Some("") && ns.cache().has_single_account() {
+        let message = "The S3 users belong to one account, which this gateway's release does not support; upgrade it";
+        return Err(Failure::new(Status::PermissionDenied, message));
+    }
     let id = &request.access_id;
     let secret = match secret_of(ns, caller.rules, id, request.text.as_deref())? {
         Some(secret) => secret,

@@ -82,8 +82,8 @@ impl<'a> Gate<'a> {
         {
             return Some(false);
         }
-        let admits = rules.is_admin(self.caller)
-            || right.reads() && rules.read_only_admins.include(self.caller);
+        let admits =
+            rules.is_admin(self.caller) || right.reads() && rules.is_read_only_admin(self.caller);
         admits.then_some(true)
     }
 
