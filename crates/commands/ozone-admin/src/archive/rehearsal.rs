@@ -26,7 +26,7 @@ pub(crate) fn run(
     let (bar, mut query) = (Bar::default(), ArchiveQuery::default());
     // The protection gets another owner than the service, because otherwise the test would count as the service's newest backup.
     let owner = hdds_types::archive::owner(&service);
-    (query.directory, query.service) = (directory, Some(service));
+    (query.directory, query.service, query.is_temporary) = (directory, Some(service), true);
     let show = |progress: Progress<'_>| match progress {
         Progress::Downloading(done, total) => bar.show_step("Downloading", done, Some(total)),
         Progress::Replaying(done, total) => bar.show_step("Replaying", done, Some(total)),

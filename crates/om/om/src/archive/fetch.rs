@@ -67,13 +67,38 @@ pub struct ArchiveQuery {
     pub holds_deletions: bool,
     /// Whether to only choose the state, without downloading it.
     pub is_dry_run: bool,
+    /// Whether a failure removes the download. A test may run as another user, whose directory would make a later restore fail.
+    pub is_temporary: bool,
+}
+
+/// The download directory, which is locked while this value lives.
+struct Folder {
+    path: PathBuf,
+    is_temporary: bool,
+    _lock: File,
+}
+
+impl Folder {
+    fn lock(path: &Path, is_temporary: bool) -> anyhow::Result<Self> {
+        let lock = lock_private_directory(path, "lock")?;
+        let _lock = lock.context("another command is downloading the archive")?;
+        Ok(Self { path: path.to_owned(), is_temporary, _lock })
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        if self.is_temporary {
+            drop(fs::remove_dir_all(&self.path));
+        }
+    }
 }
 
 /// A state from the archive, on this machine. Its downloads stay for another attempt until it is [removed](Self::remove).
 pub struct Archived {
     pub(crate) fetched: Fetched,
-    /// The download directory and its lock; `None` in a dry run.
-    folder: Option<(PathBuf, File)>,
+    /// `None` in a dry run.
+    folder: Option<Folder>,
 }
 
 impl Archived {
@@ -125,9 +150,11 @@ impl Archived {
     /// # Errors
     /// The disk failed.
     pub fn remove(self) -> anyhow::Result<()> {
-        let Some((folder, _lock)) = self.folder else { return Ok(()) };
-        fs::remove_dir_all(&folder)
-            .with_context(|| format!("failed to remove {}", folder.display()))
+        let Some(mut folder) = self.folder else { return Ok(()) };
+        // Once the directory is gone, another command may create it.
+        folder.is_temporary = false;
+        fs::remove_dir_all(&folder.path)
+            .with_context(|| format!("failed to remove {}", folder.path.display()))
     }
 }
 
@@ -179,7 +206,7 @@ async fn fetch(
         bail!("--at {} is in the future; check its time zone", om_archive::utc(at_ms));
     }
     let folder = query.directory.as_ref().unwrap_or(&settings.directory).join(FOLDER);
-    let lock = (!query.is_dry_run).then(|| lock(&folder)).transpose();
+    let lock = (!query.is_dry_run).then(|| Folder::lock(&folder, query.is_temporary)).transpose();
     let lock = lock.with_context(|| format!("failed to use {}", folder.display()))?;
     let Connection { scm, own, reader, cluster_id, _renewal } =
         Connection::open(conf, query).await?;
@@ -217,7 +244,7 @@ async fn fetch(
     if query.describes_containers {
         own.describe_containers().await?;
     }
-    Ok(Archived { fetched, folder: lock.map(|lock| (folder, lock)) })
+    Ok(Archived { fetched, folder: lock })
 }
 
 /// Keeps the state from expiring before the restored OM starts. An SCM of an earlier release gets a longer retention time
@@ -232,10 +259,6 @@ pub(super) async fn hold_deletions(scm: &ScmClient, service: &str) -> anyhow::Re
         send(Some(Command::Retain(Retain { service, window_ms }))).await?;
     }
     Ok(())
-}
-
-fn lock(folder: &Path) -> anyhow::Result<File> {
-    lock_private_directory(folder, "lock")?.context("another command is downloading the archive")
 }
 
 /// Connects to SCM. In a secure cluster, also returns the task that keeps the secret key for tokens up to date.
