@@ -109,7 +109,10 @@ fn losses(
             .kept
             .iter()
             .flat_map(|kept| kept.spans.iter().map(|span| span.from_ms).chain([kept.since_ms]));
-        let kept_ms = kept.chain(forgotten_since_ms(present)).min();
+        // SCM understates what it keeps after the loss of its history, and beyond the release if that has failed to read the archive.
+        let may_understate =
+            lost.is_empty() || present.state.holds.iter().any(Hold::is_for_lost_history);
+        let kept_ms = kept.chain(retention_start_ms(present).filter(|_| may_understate)).min();
         if let Some(kept_ms) = kept_ms.filter(|ms| *ms < before_ms.min(present.now_ms)) {
             let times = format!("from {} to {}", time(kept_ms), time(before_ms));
             // The OM's list lacks the states whose datanodes or encryption key are unavailable, but SCM keeps their data too.
@@ -145,10 +148,9 @@ fn losses(
     lost.into_iter().map(|what| format!("This gives up {what}")).collect()
 }
 
-/// Returns the earliest time whose deleted data an SCM that has lost its history may still keep.
-/// Such an SCM learns only at the release of the hold how much of the retention time is kept. Until then, all of it may be.
-fn forgotten_since_ms(Response { state, kept, now_ms, .. }: &Response) -> Option<u64> {
-    let kept = kept.as_ref().filter(|_| state.holds.iter().any(Hold::is_for_lost_history))?;
+/// Returns the earliest time whose deleted data SCM may keep for the retention time.
+fn retention_start_ms(Response { state, kept, now_ms, .. }: &Response) -> Option<u64> {
+    let kept = kept.as_ref()?;
     Some(now_ms.saturating_sub(kept.retention_ms).max(state.window_dropped_ms))
 }
 
