@@ -195,7 +195,20 @@ def rebuild_scm(cluster: Restorable, has_archive: bool = True) -> str:
     return output
 
 
-def test_states_that_a_rebuilt_scm_has_forgotten_do_not_expire_without_consent(clusters: Clusters) -> None:
+def lose_record_of_protections(cluster: Restorable) -> None:
+    """Leaves the OM as one on a new disk, which knows the protections only from SCM and the archive."""
+    cluster.crash("om1")
+    (cluster.root / "data/om1/om-protected-until").unlink(missing_ok=True)
+    cluster.up("om1")
+    cluster.await_hold()
+
+
+def protected_until(cluster: Restorable) -> str:
+    return max(re.findall(r"^Protection .* until (.*)", cluster.admin.run("admin", "recovery", "status"), re.MULTILINE), default="")
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_states_that_a_rebuilt_scm_has_forgotten_do_not_expire_without_consent(clusters: Clusters, is_released: bool) -> None:
     """While the datanodes are down, the OM cannot list them either."""
     cluster = restorable(clusters, settings={RETENTION: "24h"})
     await_complete(cluster)
@@ -206,6 +219,8 @@ def test_states_that_a_rebuilt_scm_has_forgotten_do_not_expire_without_consent(c
     rebuild_scm(cluster)
     time.sleep(30)
     cluster.down(*cluster.datanodes)
+    if is_released:
+        cluster.release()
     asked = cluster.admin.attempt("admin", "recovery", "expire", "--before", before)
     cluster.up(*cluster.datanodes)
     assert asked.returncode and "--force" in asked.stderr, asked
@@ -249,15 +264,22 @@ def test_a_protected_backup_stays_whole_when_scm_is_lost(clusters: Clusters, los
     cluster.verify(keys)
 
 
-def test_a_release_that_cannot_read_the_archive_keeps_the_protected_backups_whole(clusters: Clusters) -> None:
+@pytest.mark.parametrize("has_record", [False, True])
+def test_a_release_that_cannot_read_the_archive_keeps_the_protected_backups_whole(clusters: Clusters, has_record: bool) -> None:
     cluster = restorable(clusters)
     keys = {"key": cluster.put("key", 100_000)}
     backup = cluster.back_up("backup", "--protect", "30d")
+    promised = protected_until(cluster)
     rebuild_scm(cluster)
+    if not has_record:
+        lose_record_of_protections(cluster)
     cluster.down(*cluster.datanodes)
     released = cluster.admin.attempt("admin", "recovery", "release")
-    assert not released.returncode and "how long the backups are protected" in released.stderr, released
     cluster.up(*cluster.datanodes)
+    assert protected_until(cluster) >= promised, released
+    assert not released.returncode and (f"stays until {promised}" if has_record else "how long the backups are protected") in released.stderr, (
+        released
+    )
     cluster.delete("key")
     free_everything_unprotected(cluster)
     cluster.repair("om1", "restore", backup)
@@ -276,11 +298,42 @@ def test_a_protection_that_was_given_up_does_not_return_when_scm_is_lost(cluster
     assert "loss of SCM" not in cluster.admin.run("admin", "recovery", "status")
 
 
+@pytest.mark.parametrize("loss", ["restore", "init"])
+def test_without_an_archive_a_protected_backup_stays_whole_when_scm_is_lost(clusters: Clusters, loss: str) -> None:
+    """An SCM that was merely initialized reports no protections for a while, before it notices its loss."""
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    keys = {"key": cluster.put("key", 100_000)}
+    backup = cluster.back_up("backup", "--protect", "30d")
+    promised = protected_until(cluster)
+    if loss == "restore":
+        rebuild_scm(cluster, has_archive=False)
+    else:
+        cluster.lose_scm()
+        cluster.await_hold()
+    restart(cluster, {})
+    cluster.release()
+    assert protected_until(cluster) == promised
+    cluster.delete("key")
+    free_everything_unprotected(cluster)
+    cluster.repair("om1", "restore", backup)
+    cluster.verify(keys)
+
+
+def test_a_failed_test_of_the_archive_leaves_no_directory_behind(clusters: Clusters) -> None:
+    """That of another user would make the next test, and a restore, fail."""
+    cluster = restorable(clusters)
+    await_complete(cluster)
+    with pytest.raises(RuntimeError):
+        cluster.offline("om1", "-D", f"ozonide.om.archive.keys.file={cluster.root / 'absent'}", "admin", "recovery", "test")
+    assert not (cluster.root / "data/om1/om.db.from-archive").exists()
+
+
 def test_without_an_archive_the_release_after_a_rebuild_of_scm_names_the_forgotten_protections(clusters: Clusters) -> None:
     cluster = restorable(clusters, settings=NO_ARCHIVE)
     cluster.put("key", 1_000)
     cluster.back_up("backup", "--protect", "7d")
     rebuild_scm(cluster, has_archive=False)
+    lose_record_of_protections(cluster)
     cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
     released = cluster.admin.attempt("admin", "recovery", "release")
     assert not released.returncode and "gives up the data of the protected backups" in released.stderr, released

@@ -11,6 +11,7 @@ from tests.harness.archives import LOSS_SECONDS, await_complete
 from tests.harness.deployed import Deployed, deployed
 from tests.harness.machines import BUCKET
 from tests.harness.operated import RECOVERY_PAGE
+from tests.harness.settings import NO_ARCHIVE
 
 pytestmark = [pytest.mark.virtual, pytest.mark.hosts]
 
@@ -83,3 +84,19 @@ def test_a_member_of_a_running_service_is_told_to_join_instead_of_taking_a_backu
         assert "it then joins" in cluster.on("om1", "repair", "restore", "--om", "--from", backup, *options, fails=fails)
     obey(cluster, "1")
     cluster.verify()
+
+
+def test_a_former_follower_remembers_the_protected_backups_for_a_rebuilt_scm(clusters):
+    """The cluster has no archive, and the OM that has led during the backup is down."""
+    cluster = deployed(clusters, NO_ARCHIVE).start_with_objects(secure=True)
+    promised = re.search(r"kept until (.* UTC)", cluster.admin.run("admin", "backup", cluster.root / "backup", "--protect", "30d"))[1]
+    time.sleep(70)
+    cluster.down(cluster.leader("ozoneManagers"))
+    cluster.wipe(*cluster.scms)
+    cluster.on("om1", "repair", "restore", "--scm")
+    cluster.up("scm1")
+    cluster.restart(*cluster.datanodes, *(name for name in cluster.oms if name in cluster.processes))
+    cluster.leader("ozoneManagers")
+    cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
+    cluster.admin.run("admin", "recovery", "release")
+    assert f"loss of SCM, until {promised}" in cluster.admin.run("admin", "recovery", "status")

@@ -12,16 +12,28 @@ use crate::{FsckError, Report};
 /// # Errors
 /// The leader has no archive or has rejected the request.
 pub async fn ask_archive(om: &OmClient, request: &Request) -> Result<Response, FsckError> {
-    let response = match om.call_admin(METHOD, request.encode_to_vec().into()).await {
+    let response = ask_archive_unchecked(om, request).await?;
+    response.error.clone().map_or(Ok(response), |error| Err(FsckError::Scan(error)))
+}
+
+/// As [`ask_archive`], but also returns a response with an error, which has what the leader knows without the archive.
+///
+/// # Errors
+/// No leader responded, or it has no archive.
+pub async fn ask_archive_unchecked(
+    om: &OmClient,
+    request: &Request,
+) -> Result<Response, FsckError> {
+    match om.call_admin(METHOD, request.encode_to_vec().into()).await {
         Err(error) if lacks_method(&error) => {
             let message = "the leading Ozone Manager is Java Ozone or an earlier release, which has no archive";
-            return Err(FsckError::Scan(message.to_owned()));
+            Err(FsckError::Scan(message.to_owned()))
         }
         response => {
-            Response::decode(response?).map_err(|_| ClientError::Malformed("archive response"))?
+            Ok(Response::decode(response?)
+                .map_err(|_| ClientError::Malformed("archive response"))?)
         }
-    };
-    response.error.clone().map_or(Ok(response), |error| Err(FsckError::Scan(error)))
+    }
 }
 
 pub(crate) async fn check(om: &OmClient, report: &mut Report) {

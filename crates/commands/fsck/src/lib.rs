@@ -30,7 +30,7 @@ use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
 use thiserror::Error;
 
-pub use archive::ask_archive;
+pub use archive::{ask_archive, ask_archive_unchecked};
 pub use om_proto::fsck::Scope;
 pub use release::{Released, epoch};
 pub use report::{Outcome, Report};

@@ -19,9 +19,9 @@ use ozone_config::{Configuration, Unit};
 use ozone_http::PageClient;
 
 use super::fsck::{Bar, Target, conclude, failure};
-use super::recovery;
+use super::recovery::{self, PROTECTION_MAX};
 
-const PROTECTION_MAX: Duration = Duration::from_secs(36_500 * 86_400);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `ozone admin backup`.
 #[derive(Args, Debug)]
@@ -119,6 +119,10 @@ async fn take(
     let end = Command::EndBackup(EndBackup { service, protection, backup });
     let ended = recovery::require(scm, Some(end)).await;
     let (taken, protections) = (taken?, ended?.state.protections);
+    if protection.is_some() {
+        // This request makes the leading OM record the protection at once. Otherwise it does so within seconds.
+        drop(tokio::time::timeout(RECORD_TIMEOUT, fsck::epoch(om.om(), false)).await);
+    }
     Ok((taken, protections.into_iter().find(|it| Some(it.id) == protection)))
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
+use fsck::FsckError;
 use hdds_client::scm::ScmClient;
 use hdds_proto::recovery::{Command, METHOD, Request, Response};
 use om_proto::archive::{self, Action};
@@ -19,6 +20,8 @@ pub(super) use consent::Consent;
 
 use super::fsck::{Target, failure};
 
+/// The longest protection that a backup can have.
+pub(super) const PROTECTION_MAX: Duration = Duration::from_secs(36_500 * 86_400);
 /// How long a command that needs only SCM waits for the Ozone Manager.
 const OM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -130,11 +133,24 @@ fn points(
     target: &Target,
     timeout: Duration,
 ) -> Result<archive::Response, Failure> {
+    unchecked_points(session, target, timeout).and_then(checked)
+}
+
+fn checked(response: archive::Response) -> Result<archive::Response, Failure> {
+    response.error.clone().map_or(Ok(response), |error| Err(failure(FsckError::Scan(error))))
+}
+
+/// As [`points`], but returns the response even if the Ozone Manager has failed to list the archive.
+fn unchecked_points(
+    session: &Session,
+    target: &Target,
+    timeout: Duration,
+) -> Result<archive::Response, Failure> {
     let (client, ..) = target.connect(session, None)?;
     let request = archive::Request { action: Action::ListPoints.into(), ..Default::default() };
     session.block_on(async {
         let response =
-            tokio::time::timeout(timeout, fsck::ask_archive(client.om(), &request)).await;
+            tokio::time::timeout(timeout, fsck::ask_archive_unchecked(client.om(), &request)).await;
         response
             .map_err(|_| Failure::new("timed out waiting for the leading Ozone Manager"))?
             .map_err(failure)

@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use futures_util::future::join;
 use hdds_client::addresses::{self, ScmPort};
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
-use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Retain, Standing};
+use hdds_proto::recovery::{
+    Cause, Command, Describe, Epoch, METHOD, Request, Response, Retain, Standing,
+};
 use om_core::epoch;
 use ozone_config::Configuration;
 use ozone_daemon::tasks;
@@ -22,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::archive::Origin;
 use crate::current::CurrentTables;
+use crate::protection_record::ProtectionRecord;
 use crate::raft_handle::RaftHandle;
 use crate::service::Stopped;
 use crate::settings::Settings;
@@ -32,6 +36,8 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a follower, which announces nothing, asks SCM for the protections of backups.
+const FOLLOWER_INTERVAL: Duration = Duration::from_secs(60);
 /// The retry interval for an SCM that lacks the recovery method, since it logs every such call.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(600);
 /// The file that records the epoch whose deletion hold was released locally, for an SCM without the
@@ -66,6 +72,7 @@ pub(crate) struct History {
     /// An SCM client that tries each SCM once, without retries.
     scm: ScmClient,
     announced: Mutex<Option<Announced>>,
+    pub protections: ProtectionRecord,
     /// Whether this OM was restored with `--inspect`, and so rejects writes.
     pub is_read_only: bool,
     /// Cancelled when another epoch has replaced this one.
@@ -96,7 +103,8 @@ impl History {
         let cause = epoch::read(&**tables.get().store(), &settings.service)?.cause();
         let (announced, superseded) = Default::default();
         let is_read_only = cause == Cause::Inspection;
-        Ok(Self { settings, tables, scm, announced, is_read_only, superseded })
+        let protections = ProtectionRecord::read(&settings.directory);
+        Ok(Self { settings, tables, scm, announced, protections, is_read_only, superseded })
     }
 
     pub fn epoch(&self) -> Result<Epoch, DbError> {
@@ -216,6 +224,7 @@ impl History {
                 announced.window_dropped_ms = response.state.window_dropped_ms;
                 let backups = response.state.protections.iter().filter(|it| it.is_backup());
                 announced.protected_until_ms = backups.map(|it| it.until_ms).max().unwrap_or(0);
+                self.protections.update(&response.state).await;
                 announced.is_on_hold = response.standing() != Standing::Current;
                 if response.standing() == Standing::Superseded {
                     self.stop_superseded(&epoch).await;
@@ -302,6 +311,23 @@ impl History {
                 aligned_timers::tick(interval).await;
             }
         };
-        stop.run_until_cancelled(watching).await;
+        stop.run_until_cancelled(join(watching, self.follow_protections(&raft))).await;
+    }
+
+    /// Keeps the record of the protections current while this OM does not lead, since it may lead at the release after a loss of SCM.
+    async fn follow_protections(&self, raft: &RaftHandle) {
+        loop {
+            aligned_timers::tick(FOLLOWER_INTERVAL).await;
+            if self.is_read_only || raft.check_leader().is_ok() {
+                continue;
+            }
+            // An empty description changes nothing, and unlike a query it needs no administrator and no scan of the deletion queue.
+            let sent = self.send(Command::Describe(Describe::default()));
+            match tokio::time::timeout(ANNOUNCE_TIMEOUT, sent).await {
+                Ok(Ok(Some(response))) => self.protections.update(&response.state).await,
+                Ok(Ok(None)) => aligned_timers::tick(UNSUPPORTED_INTERVAL).await,
+                _ => {}
+            }
+        }
     }
 }

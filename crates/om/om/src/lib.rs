@@ -46,6 +46,7 @@ mod outstanding;
 mod parts;
 mod prefetch;
 mod prepare;
+mod protection_record;
 mod provisional_guard;
 mod queries;
 mod quota_repair;

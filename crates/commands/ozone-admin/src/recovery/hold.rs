@@ -9,7 +9,10 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 
 use super::status::summary;
-use super::{Consent, OM_TIMEOUT, ask_current_scm, points, send, time};
+use super::{
+    Consent, OM_TIMEOUT, PROTECTION_MAX, ask_current_scm, checked, points, send, time,
+    unchecked_points,
+};
 use crate::fsck::{Target, failure};
 
 /// How long a release waits for the comparison with the archive. The Ozone Manager may still be starting.
@@ -34,9 +37,9 @@ pub(super) fn release(
     let (keep, notes) = match &held {
         Some(held) if held.state.holds.iter().any(Hold::is_for_lost_history) => {
             await_end_of_safe_mode(session, target)?;
-            let points = points(session, target, COMPARISON_TIMEOUT);
+            let points = unchecked_points(session, target, COMPARISON_TIMEOUT);
             let (protected_until_ms, note) = forgotten_protections(held.now_ms, &points);
-            let (keep, mut notes) = consequences(held, points);
+            let (keep, mut notes) = consequences(held, points.and_then(checked));
             notes.extend(note);
             (Keep { protected_until_ms, ..keep }, notes)
         }
@@ -75,28 +78,31 @@ fn await_end_of_safe_mode(session: &Session, target: &Target) -> Result<(), Fail
 }
 
 /// Returns until when an SCM that has lost its history must keep all present data for the protected backups, and a note for the
-/// operator. The archive tells when the last protection expires.
+/// operator. The Ozone Manager knows from its own record or from the archive when the last protection expires.
 fn forgotten_protections(
     now_ms: u64,
     points: &Result<archive::Response, Failure>,
 ) -> (u64, Option<String>) {
     let cause = match points {
-        Ok(archive::Response { protected_until_ms: Some(until_ms), .. }) => {
+        Ok(archive::Response { protected_until_ms: Some(until_ms), .. }) if *until_ms > now_ms => {
             let note = format!(
                 "To keep the protected backups whole, all data that exists now stays until {}",
                 time(*until_ms)
             );
-            return if *until_ms > now_ms { (*until_ms, Some(note)) } else { (0, None) };
+            return (*until_ms, Some(note));
         }
+        // Without an archive, nothing confirms the record of an OM that was down during a backup.
         Ok(points) if !points.is_enabled => return (0, Some(FORGOTTEN_PROTECTIONS.to_owned())),
+        Ok(archive::Response { protected_until_ms: Some(_), .. }) => return (0, None),
+        Ok(archive::Response { error: Some(error), .. }) => error.clone(),
         Ok(_) => "the running datanodes have none of its blocks".to_owned(),
         Err(error) => error.to_string(),
     };
-    let until_ms = now_ms.saturating_add(ABANDONED_HISTORY_MS);
+    // The new protection replaces the archive's record, so it must outlast any that a backup can have.
+    let until_ms = now_ms.saturating_add(PROTECTION_MAX.as_secs() * 1_000);
     let note = format!(
-        "Failed to read from the archive how long the backups are protected: {cause}. All data that exists now stays until {}. \
-         To keep the backups whole for longer, run `ozone admin backup NEW_DIR --protect DURATION` before then",
-        time(until_ms)
+        "Failed to read from the archive how long the backups are protected: {cause}. All data that exists now stays for 100 years. \
+         Once the earlier backups are no longer needed, free it with `ozone admin recovery expire --before TIME --backups` and a time after this release"
     );
     (until_ms, Some(note))
 }

@@ -15,6 +15,7 @@ impl Archive {
             service: settings.service.clone(),
             is_enabled: self.is_enabled(),
             window_ms: settings.archive.window_ms(),
+            protected_until_ms: self.member.history.protections.until_ms(),
             ..Response::default()
         };
         let served = match Action::try_from(request.action) {
@@ -62,7 +63,8 @@ impl Archive {
         let histories = if let Ok(archiver) = self.enabled() {
             let (status, now_ms) = (archiver.fresh_status().await?, self.now_ms());
             response.kept_since_ms = status.points.labelled_since_ms(now_ms);
-            response.protected_until_ms = status.points.protected_until_ms();
+            response.protected_until_ms =
+                response.protected_until_ms.max(status.points.protected_until_ms());
             response.summary = self.offer(&status).to_string();
             let histories = status.points.histories(now_ms);
             // Fail if an earlier history may be hidden, so that a release does not mistake it for absent.
