@@ -11,6 +11,17 @@ use ozone_config::Configuration;
 /// How long `roles` waits for further members while only a minority is running.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The members that a `probe` finds. It finds none with a malformed configuration, which the command's own request reports.
+pub async fn members(
+    conf: &Configuration,
+    probe: impl AsyncFnOnce(&Prober<'_>) -> anyhow::Result<Vec<Member>>,
+) -> Vec<Member> {
+    match Prober::new(conf, &user::current()) {
+        Ok(prober) => probe(&prober).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    }
+}
+
 /// Runs the `request` of `roles`, after a `probe` of the members.
 ///
 /// # Errors
@@ -20,11 +31,7 @@ pub async fn probed<T>(
     probe: impl AsyncFnOnce(&Prober<'_>) -> anyhow::Result<Vec<Member>>,
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    // The request itself reports a malformed configuration.
-    let members = match Prober::new(conf, &user::current()) {
-        Ok(prober) => probe(&prober).await.unwrap_or_default(),
-        Err(_) => Vec::new(),
-    };
+    let members = members(conf, probe).await;
     warn_of_failed_members(&members);
     let running = members.iter().filter(|it| it.role != Role::Down).count();
     let has_leader = members.iter().any(|it| it.role == Role::Leader);

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use cluster_status::Role;
 use hdds_client::addresses::{self, HostPort};
-use ozone_cli::Session;
 use ozone_cli::failure::Failure;
+use ozone_cli::{Session, stderr_line};
 use ozone_client::admin::OmRole;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
@@ -162,12 +163,15 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
             session.print("Cancel prepare succeeded, cluster can now accept write requests.")
         }
         OmAdminCommand::FinalizeUpgrade(args) => {
-            let client = session.client_of(&args.om.address(session)?)?;
+            let address = args.om.address(session)?;
+            let client = session.client_of(&address)?;
             let own = upgrade::client();
             session.block_on(async {
                 let begun = client.finalize_upgrade(&own).await?;
                 let look = async || Ok(client.finalization(&own, args.takeover, false).await?);
-                upgrade::follow(session, "Ozone Manager", &begun, look).await
+                upgrade::follow(session, "Ozone Manager", &begun, look).await?;
+                warn_of_absent_members(session, &address).await;
+                Ok(())
             })
         }
         OmAdminCommand::FinalizationStatus(om) => {
@@ -208,6 +212,19 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
             session.print(&format!("Lease recovery SUCCEEDED on {path}"))
         }
         OmAdminCommand::ListOpenFiles(args) => open_files::run(session, &args),
+    }
+}
+
+/// The finalization needs only a majority, but the feature level needs every member.
+async fn warn_of_absent_members(session: &Session, address: &OmAddress) {
+    let service = if let OmAddress::Named(name, _) = address { Some(name.as_str()) } else { None };
+    let members = ha::members(&session.conf, async |it| it.ozone_managers(service).await).await;
+    for member in members.iter().filter(|it| members.len() > 1 && it.role == Role::Down) {
+        stderr_line!(
+            "Warning: {} ({}) is down. The feature level cannot rise until it runs this release, or is decommissioned.",
+            member.id,
+            member.rpc
+        );
     }
 }
 

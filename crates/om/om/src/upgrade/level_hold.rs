@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use om_core::{FeatureLevel, GroupLevel};
-use ozone_daemon::durable;
+use ozone_daemon::{diverged, durable};
 use parking_lot::Mutex;
 
 use crate::ha::feature_level::migration;
@@ -81,7 +81,10 @@ impl LevelHold {
             if self.level() > row.level && row.decision.is_held {
                 self.hold(row.level)?;
             }
-            migration::remove_outdated(&self.directory, row.level)
+            migration::remove_outdated(&self.directory, row.level)?;
+            // Releases below this level do not read the row, and would serve the tables without their restrictions.
+            let blocks = row.level >= FeatureLevel::ACCOUNT;
+            diverged::block_earlier_releases(&self.directory, "om", blocks)
         };
         if let Err(error) = update() {
             tracing::warn!(%error, "failed to update the files of the feature level");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hadoop_rpc::server::RpcError;
-use om_core::{Agreed, FeatureLevel, Namespace, command};
+use om_core::{Agreed, Failure, FeatureLevel, Namespace, command};
 use om_proto::Type;
 use ozone_http::diagnosis::{Finding, Kind};
 
@@ -30,16 +30,28 @@ pub(super) async fn follow_downgrades(
             continue;
         }
         match Box::pin(probe::confirm(membership, &node, release)).await {
-            Ok(()) => {
-                let _changing = membership.changing.lock().await;
-                lower_for(membership, &node, release);
-            }
+            Ok(()) => follow_downgrade(membership, &node, release).await,
             Err(error) if levels.unconfirmed.write().insert(node.clone()) => tracing::warn!(
                 node,
                 "failed to confirm that an OM supports only feature level {release}, as its web address reports: {error:#}"
             ),
             Err(_) => {}
         }
+    }
+}
+
+/// Lowers the level for an older follower, or stops that follower if it would lift a restriction as a leader. Java Ozone cannot be stopped.
+async fn follow_downgrade(membership: &Membership, node: &str, release: FeatureLevel) {
+    let _changing = membership.changing.lock().await;
+    match check_unneeded(&membership.raft.levels, release) {
+        Err(reason) if release > FeatureLevel::BASE => {
+            tracing::warn!(node, "rejected an OM of feature level {release}: {reason}");
+            // An older release stops at an entry of a higher level, and does not start again while its log has one.
+            if let Err(error) = replicate(membership).await {
+                tracing::debug!(error = error.message, "failed to replicate the feature level");
+            }
+        }
+        _ => lower_for(membership, node, release),
     }
 }
 
@@ -105,42 +117,38 @@ fn check_lowering(levels: &FeatureLevels, from: FeatureLevel, to: u32) -> Result
     levels.upgrade.prepared.check(Type::EchoRpc).map_err(|it| it.message.unwrap_or_default())
 }
 
-/// Reports a restriction that the group's level no longer covers. The level follows an older member regardless, since it may be elected.
+/// Reports a restriction that the group's level no longer covers, because Java Ozone is a member or an older release has led.
 pub(crate) fn finding(levels: &FeatureLevels) -> Option<Finding> {
     if levels.current().level >= FeatureLevel::ACCOUNT {
         return None;
     }
-    let (cache, agreed) = (levels.tables.get(), Agreed::default());
-    let restriction = match cache.has_single_account() {
-        true => "The S3 users belong to one account".to_owned(),
-        false => command::identity::newer_restriction(&Namespace::new(&cache, &agreed)).ok()??,
-    };
+    let (restriction, _) = account_restriction(levels).ok()??;
     Some(Finding::new(Kind::RestrictionAboveLevel, "").because(restriction))
 }
 
-fn check_identities(levels: &FeatureLevels, to: FeatureLevel) -> Result<(), String> {
-    let needed = FeatureLevel::ACCOUNT;
-    if to >= needed || levels.current().level < needed {
-        return Ok(());
-    }
+/// A stored restriction that needs [`FeatureLevel::ACCOUNT`], and the way to lift it.
+fn account_restriction(levels: &FeatureLevels) -> Result<Option<(String, &'static str)>, Failure> {
     let (cache, agreed) = (levels.tables.get(), Agreed::default());
-    match command::identity::newer_restriction(&Namespace::new(&cache, &agreed)) {
-        Ok(None) => Ok(()),
-        Ok(Some(restriction)) => Err(format!(
-            "{restriction}, which needs feature level {needed}. Remove disabled users, and replace attached policies by inline ones"
-        )),
-        Err(error) => Err(format!("Failed to read the users: {error}")),
+    if cache.has_single_account() {
+        let remedy = "Run `ozone admin guard disable single-account`";
+        return Ok(Some(("The S3 users belong to one account".to_owned(), remedy)));
     }
+    let found = command::identity::newer_restriction(&Namespace::new(&cache, &agreed))?;
+    Ok(found.map(|it| (it, "Remove disabled users, and replace attached policies by inline ones")))
 }
 
 /// Rejects a level at which something that is stored would not be enforced.
 fn check_unneeded(levels: &FeatureLevels, to: FeatureLevel) -> Result<(), String> {
-    check_identities(levels, to)?;
-    if to < FeatureLevel::ACCOUNT && levels.tables.get().has_single_account() {
-        return Err(format!(
-            "The S3 users belong to one account, which needs feature level {}. Run `ozone admin guard disable single-account`",
-            FeatureLevel::ACCOUNT
-        ));
+    let needed = FeatureLevel::ACCOUNT;
+    // Below that level, users cannot be changed any more, and a return to Java Ozone must be able to go on.
+    let is_relevant = levels.current().level >= needed || levels.tables.get().has_single_account();
+    if to < needed && is_relevant {
+        let found = account_restriction(levels);
+        if let Some((restriction, remedy)) =
+            found.map_err(|error| format!("Failed to read the users: {error}"))?
+        {
+            return Err(format!("{restriction}, which needs feature level {needed}. {remedy}"));
+        }
     }
     let needed = FeatureLevel::INTEGRITY;
     if to < needed && levels.current().level >= needed && levels.tables.get().has_inode_settings() {
