@@ -1,10 +1,10 @@
 //! The daemon's side of the protocol.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use chrono::Utc;
 use hadoop_rpc::class;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hdds_proto::hdds::{
@@ -43,7 +43,7 @@ impl<D: Reconfigurable> State<D> {
         let Some(mut current) = self.current.try_lock() else {
             return Err(RpcError::io("Another reconfiguration task is running."));
         };
-        let start_time = now_ms();
+        let start_time = Utc::now().timestamp_millis();
         *self.status.lock() = Status { start_time, ..Status::default() };
         let files = self.started.reloaded();
         let changes = match &files {
@@ -62,7 +62,8 @@ impl<D: Reconfigurable> State<D> {
                 Some(error) => tracing::error!(key, error, user, "failed to reconfigure property"),
             }
         }
-        *self.status.lock() = Status { start_time, end_time: Some(now_ms()), changes };
+        *self.status.lock() =
+            Status { start_time, end_time: Some(Utc::now().timestamp_millis()), changes };
         files.map(drop).map_err(|error| RpcError::io(error.to_string()))
     }
 }
@@ -71,11 +72,6 @@ impl<D: Reconfigurable> State<D> {
 fn unreadable(error: &ConfigError) -> Change {
     let error_message = Some(error.to_string());
     Change { name: "ozone-site.xml".to_owned(), error_message, ..Change::default() }
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[async_trait]

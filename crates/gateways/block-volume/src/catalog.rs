@@ -178,7 +178,7 @@ impl Disks {
         self.store.check_suitable().await?;
         let header = Header {
             id: format::new_id(),
-            creation_time: format::now_ms(),
+            creation_time: chrono::Utc::now().timestamp_millis(),
             ancestors,
             home: name.to_owned(),
         };
@@ -284,7 +284,7 @@ impl Disks {
         let directory = Directory::find(&self.store, name).await?;
         let pin = Pin {
             id: format::new_id(),
-            creation_time: format::now_ms(),
+            creation_time: chrono::Utc::now().timestamp_millis(),
             original,
             ..Pin::default()
         };

@@ -82,7 +82,3 @@ pub fn writer_of(bytes: &[u8]) -> Option<u64> {
 pub fn random_number() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().1
 }
-
-pub fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
-}

@@ -113,7 +113,7 @@ impl Disks {
             let image = snapshot.as_mut().map(|pinned| std::mem::take(&mut pinned.image));
             let pin = Pin {
                 id: clone.header.id.clone(),
-                creation_time: format::now_ms(),
+                creation_time: chrono::Utc::now().timestamp_millis(),
                 image,
                 ..Pin::default()
             };

@@ -149,7 +149,7 @@ pub async fn pin_again(directory: &Directory) -> Result<()> {
     let image = Some(Checkpoint { segments, ..Checkpoint::default() });
     let pin = Pin {
         id: directory.header.id.clone(),
-        creation_time: format::now_ms(),
+        creation_time: chrono::Utc::now().timestamp_millis(),
         image,
         ..Pin::default()
     };
