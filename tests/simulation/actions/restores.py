@@ -36,7 +36,9 @@ CROWD = 40
 SIMULTANEOUS_SECONDS = 600
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
 # The OM learns of a protection within 5 s. The rest is for the faults during which SCM is lost.
-PROTECTION_ARCHIVED_SECONDS = 60
+PROTECTION_RECORDED_SECONDS = 60
+# A follower, which may lead at the release, learns of it this much later.
+FOLLOWER_LAG_SECONDS = 60
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
 
@@ -97,10 +99,10 @@ class Restores(Procedure):
         self.witnesses.change(choice)
         return backup
 
-    def forget_protections(self, after: float, is_archived: bool) -> None:
-        """The archive has those that the OM had learned of. Earlier releases do not record them."""
-        if is_archived and self.has_one_command:
-            after = max(after, time.monotonic() - PROTECTION_ARCHIVED_SECONDS)
+    def forget_protections(self, after: float, is_archived: bool, lost: list[str]) -> None:
+        """The archive, and OMs that survive, have those that the OMs had learned of. Earlier releases do not record them."""
+        if self.has_one_command and (is_archived or kind(lost[-1]) != "om"):
+            after = max(after, time.monotonic() - PROTECTION_RECORDED_SECONDS - FOLLOWER_LAG_SECONDS * (not is_archived))
         for backup in self.backups:
             backup.is_protected &= backup.began <= after
 
@@ -289,7 +291,7 @@ class Restores(Procedure):
         with self.repairing(choice, "restore of a backup", names):
             lost = self.lose(choice, names + self.peers(names))
             if kind(names[0]) == "scm":
-                self.forget_protections(backup.began, is_archived)
+                self.forget_protections(backup.began, is_archived, names)
                 self.bring_back(choice, names[0], *forms)
             if kind(om := names[-1]) == "om":
                 is_wiped, self.witnesses.state = not self.site.files(om), dict(backup.keys)
@@ -306,7 +308,7 @@ class Restores(Procedure):
             with self.losing_replies(names + peers if choice.random() < 0.8 else []):
                 lost = self.lose(choice, names + peers, names + choice.choice([peers, peers, []]))
             if kind(names[0]) == "scm":
-                self.forget_protections(0, is_archived)
+                self.forget_protections(0, is_archived, names)
             if kind(names[-1]) == "scm":
                 self.bring_back(choice, names[0], ["--clusterid", cluster_id], ["rebuild", "--clusterid", cluster_id])
                 return
