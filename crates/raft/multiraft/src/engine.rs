@@ -27,6 +27,7 @@ use crate::clock::Clock;
 use crate::durability::Durability;
 use crate::error::{RaftError, StartError};
 use crate::group::{Event, Group};
+use crate::group_changes::GroupChanges;
 use crate::removal;
 use crate::settings::RaftSettings;
 use crate::state_machine::StateMachines;
@@ -64,8 +65,7 @@ pub(crate) struct Engine {
     groups: RwLock<FxHashMap<GroupId, Running>>,
     /// Groups that have a directory but do not run: their log failed to open, or their removal has not finished.
     stopped: Mutex<FxHashMap<GroupId, Disk>>,
-    /// Held while a group is added or removed.
-    changing: tokio::sync::Mutex<()>,
+    changes: GroupChanges,
     stopping: AtomicBool,
     services: Mutex<Option<Services>>,
     ticker: Mutex<Option<JoinHandle<()>>>,
@@ -145,7 +145,7 @@ impl MultiRaft {
             disks,
             groups: RwLock::default(),
             stopped: Mutex::default(),
-            changing: tokio::sync::Mutex::default(),
+            changes: GroupChanges::default(),
             stopping: AtomicBool::new(false),
             services: Mutex::new(None),
             ticker: Mutex::new(None),
@@ -476,7 +476,7 @@ impl Engine {
         id: GroupId,
         peers: Vec<RaftPeerProto>,
     ) -> Result<(), RaftError> {
-        let _changing = self.changing.lock().await;
+        let _adding = self.changes.adding(id).await;
         if self.stopping.load(Ordering::Relaxed) {
             return Err(RaftError::AlreadyClosed(id));
         }
@@ -551,7 +551,7 @@ impl Engine {
     }
 
     async fn stop_and_remove(self: Arc<Self>, id: GroupId, delete: bool) -> Result<(), RaftError> {
-        let _changing = self.changing.lock().await;
+        let _removing = self.changes.of_group(id).await;
         let running = self.groups.write().remove(&id);
         if let Some(running) = running {
             self.stopped.lock().insert(id, running.disk.clone());
@@ -582,7 +582,7 @@ impl Engine {
     async fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.disks.iter().for_each(|disk| disk.space().set_waits(false));
-        let _changing = self.changing.lock().await;
+        let _stopping = self.changes.exclude_all().await;
         let services = self.services.lock().take();
         let ticker = self.ticker.lock().take();
         let running: Vec<_> = self.groups.write().drain().map(|(_, running)| running).collect();

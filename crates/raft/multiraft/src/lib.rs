@@ -42,6 +42,7 @@ mod force;
 mod gate;
 mod give_way;
 mod group;
+mod group_changes;
 mod handlers;
 mod info;
 mod lease;
