@@ -24,6 +24,7 @@ WRITE_SECONDS_MAX = 2
 SLOW_SYNC_SECONDS = 0.3
 # A first write to a container takes about 12 syncs, and a leadership transfer 10 more.
 SYNCS_PER_WRITE_MAX = 25
+HUNG_SECONDS = 600
 HTTPFS = "127.0.0.1:14000"
 
 
@@ -219,4 +220,76 @@ def test_writes_resume_soon_after_the_only_disk_was_frozen(clusters, note):
         time.sleep(250)
     time.sleep(15)
     assert cluster.put(1000), cluster.describe()
+    note(cluster.verify())
+
+
+def test_a_volume_that_stays_frozen_fails_and_the_other_volumes_go_on(clusters, note):
+    """SCM restores the replicas on the datanode's other disk. The commands and the pipeline that hang on the frozen disk do not block later ones."""
+    frozen_disk, other_disk = disks = ["dn1/first", "dn1/second"]
+    cluster = small_disks(clusters, disks, 4096 * MB)
+    cluster.configure("dn1", {"hdds.datanode.dir": ",".join(str(cluster.disks.points[disk]) for disk in disks)})
+    cluster.serve()
+
+    def block_files(disk: str) -> int:
+        return len(list(cluster.disks.points[disk].rglob("*.block")))
+
+    while min(map(block_files, disks)) < 9:
+        cluster.slowest_write([200_000] * 4, 1)
+        cluster.close_containers()
+    containers = [id for id, state in cluster.admin.containers().items() if state == "CLOSED"]
+    cluster.expect_errors(*(f"^dn1: .*{error}" for error in (*logs.VOLUME_FAILED, "its log is kept")))
+    with frozen(cluster, frozen_disk):
+        cluster.delete_a_third()
+        slowest = cluster.slowest_write(MIXED, 10)
+        assert slowest <= WRITE_SECONDS_MAX
+        time.sleep(HUNG_SECONDS - 60)
+        assert "first has failed" not in (meanwhile := cluster.problems())
+        cluster.until("the volume fails", lambda: "first has failed" in cluster.problems(), cluster.problems, 400)
+
+        def are_restored() -> bool:
+            on_other = {int(path.stem) for path in cluster.disks.points[other_disk].glob("hdds/*/current/*/*/metadata/*.container")}
+            return on_other >= {id for id in containers if cluster.admin.replicas(id)}
+
+        cluster.until("the other disk has all closed containers", are_restored, cluster.replica_states, 400)
+        before = block_files(other_disk)
+        cluster.delete_a_third()
+        cluster.until("the other disk deletes blocks", lambda: block_files(other_disk) < before, seconds=400)
+        pipelines = cluster.admin.pipelines().keys()
+        cluster.admin.run("admin", "pipeline", "close", "--all")
+
+        def has_new_pipeline() -> bool:
+            return any("dn1" in members for id, members in cluster.admin.pipelines("OPEN").items() if id not in pipelines)
+
+        cluster.until("the datanode joins a new pipeline", has_new_pipeline, cluster.admin.pipelines, 200)
+        note(f"the slowest write took {slowest:.1f} s; status before the failure: {meanwhile}; {cluster.verify()}")
+    cluster.expect_errors("^dn1: .*found duplicate replicas of a container on two volumes")
+    cluster.down("dn1")
+    cluster.start_missing()
+    cluster.verify()
+
+
+def test_a_datanode_exits_if_its_only_disk_stays_frozen(clusters, note):
+    """The disk also has the datanode's metadata and Raft logs."""
+    cluster = small_disks(clusters, ["dn1"], 4096 * MB)
+    cluster.serve()
+    cluster.slowest_write(MIXED, 2)
+    cluster.expect_errors(*(f"^dn1: .*{error}" for error in (*logs.VOLUME_FAILED, "every volume of hdds.datanode.dir has failed")))
+    with frozen(cluster, "dn1"):
+        cluster.slowest_write(MIXED, 10)
+        datanode = cluster.processes.pop("dn1").child
+        time.sleep(HUNG_SECONDS + 60)
+    assert datanode.wait(10) != 0
+    cluster.start_missing()
+    note(cluster.verify())
+
+
+def test_a_frozen_metadata_disk_fails_no_volume(clusters, note):
+    """The creation of a container waits for both disks."""
+    cluster = small_disks(clusters, ["dn1/meta"], 4096 * MB)
+    cluster.serve()
+    cluster.close_containers()
+    with frozen(cluster, "dn1/meta"):
+        cluster.slowest_write(MIXED, 5)
+        time.sleep(HUNG_SECONDS + 120)
+        assert "has failed" not in cluster.problems()
     note(cluster.verify())

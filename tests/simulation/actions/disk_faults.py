@@ -21,6 +21,8 @@ from tests.simulation.outcomes import Inapplicable
 
 FAILED_DATABASES = ("unrecoverable write error in om.db", "container.db: the database is closed after an error")
 IO_ERRORS = ("Input/output error", "Read-only file system", "container unhealthy", *FAILED_DATABASES, *logs.VOLUME_FAILED)
+# A volume that is frozen for this long fails, and stays out of use until its datanode restarts.
+HUNG_SECONDS = 600
 # One slow or frozen disk may delay a request by this many seconds.
 SLOW_DISK_SECONDS = 5
 # An election and a request together need at most this many syncs in a row.
@@ -92,12 +94,15 @@ class Disks(Fault):
     @action()
     def freeze(self, choice: random.Random) -> None:
         disk, names = self.choose_disk(choice)
-        self.expect_errors(names, logs.VOLUME_FAILED)
+        self.expect_errors(names, [*logs.VOLUME_FAILED, "every volume of hdds.datanode.dir has failed"])
         with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk"):
             with self.aimed_at(choice.choice(names), choice):
                 disk.freeze(reads_too=choice.random() < 0.5)
-            self.hold(names, duration(choice), DISK_NOTICE_SECONDS)
+            self.hold(names, seconds := duration(choice), DISK_NOTICE_SECONDS)
             disk.heal()
+            if seconds >= HUNG_SECONDS and (datanodes := [name for name in names if name in self.site.datanodes]):
+                self.site.crash(*datanodes)
+                self.site.up(*datanodes)
             self.supervise(names, RESTART_SECONDS)
 
     @action(weight=1.5)

@@ -112,4 +112,6 @@ pub use schema::Schema;
 pub use settings::{OpenDatabase, StoreSettings, VolumeSettings};
 pub use state::{ReplicaEvent, ReplicaState};
 pub use store::{ContainerLog, ContainerStore, StateChanges};
-pub use volume::{QueuedWrite, StorageType, Usage, Volume, WritePriority, WriteStage};
+pub use volume::{
+    QueuedWrite, StorageType, Usage, Volume, WritePriority, WriteProgress, WriteStage,
+};

@@ -72,7 +72,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         services.store.check_suspect_volumes()
     });
     every(node, services, CAPACITY_INTERVAL, |_, services| {
-        for volume in services.store.volumes() {
+        for volume in services.store.volumes().iter().filter(|volume| !volume.is_failed()) {
             volume.check_presence();
             volume.manage_inode_reserve();
             volume.fill_space_reserve();
@@ -116,7 +116,7 @@ async fn delete_blocks(node: Arc<Node>, services: Arc<Services>) {
                 tracing::info!(blocks = round.blocks, bytes = round.bytes, "blocks removed");
             }
         });
-        if let Err(error) = ran.await {
+        if let Some(Err(error)) = node.stalls.unless_hung(ran).await {
             tracing::error!(%error, "block deletion failed");
         }
     }
@@ -152,6 +152,7 @@ fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
 /// close the pipelines that wrote to the volume. Stops the datanode if no volume is left
 /// (`MutableVolumeSet.hasEnoughVolumes`).
 fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container>]) {
+    node.stalls.abandon_hung_jobs();
     node.outbox.report_node_now();
     let open = lost.iter().filter(|container| container.state().takes_writes());
     let pipelines: BTreeSet<&str> = open.map(|container| container.origin_pipeline()).collect();
@@ -220,15 +221,16 @@ pub(crate) fn every_if(
             let period = if round == 0 { Rounds::hastened(interval) } else { interval };
             stop.run_until_cancelled(aligned_timers::tick(period)).await;
             // The last run is awaited only now, so that its end does not wake the runtime.
-            if let Some(Err(error)) = OptionFuture::from(running.take()).await {
+            if let Some(Some(Err(error))) = OptionFuture::from(running.take()).await {
                 tracing::error!(%error, "a background job failed");
             }
             if stop.is_cancelled() {
                 return;
             }
             if round == 0 || has_work(&services) {
-                let (node, services, job) = (node.clone(), services.clone(), job.clone());
-                running = Some(tasks::spawn_blocking(move || job(&node, &services)));
+                let (held, services, job) = (node.clone(), services.clone(), job.clone());
+                let run = tasks::spawn_blocking(move || job(&held, &services));
+                running = Some(node.stalls.unless_hung(run));
             }
         }
     });

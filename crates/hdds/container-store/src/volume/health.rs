@@ -99,6 +99,7 @@ pub(crate) struct FailureTracker {
     since: Mutex<Option<Instant>>,
     begun: AtomicU64,
     finished: AtomicU64,
+    failures: AtomicU64,
 }
 
 /// Distinguishes a busy disk from a stalled one, if it is sampled repeatedly.
@@ -107,6 +108,8 @@ pub(crate) struct FailureTracker {
 pub struct WriteProgress {
     /// The number of writes that have ended.
     pub finished: u64,
+    /// The number of failed steps. It stops rising if their retry hangs.
+    pub failures: u64,
     /// A write is under way.
     pub is_writing: bool,
     /// A write is being retried, because the whole disk fails.
@@ -124,8 +127,8 @@ impl Drop for RunningWrite<'_> {
 
 impl FailureTracker {
     pub fn new(health: Health, what: &'static str) -> Self {
-        let (present, since, begun, finished) = Default::default();
-        Self { health, what, present, since, begun, finished }
+        let (present, since, begun, finished, failures) = Default::default();
+        Self { health, what, present, since, begun, finished, failures }
     }
 
     pub fn begin(&self) -> RunningWrite<'_> {
@@ -137,12 +140,14 @@ impl FailureTracker {
         let finished = self.finished.load(Ordering::Relaxed);
         let is_writing = self.begun.load(Ordering::Relaxed) > finished;
         let is_failing = is_writing && self.present.load(Ordering::Acquire);
-        WriteProgress { finished, is_writing, is_failing }
+        let failures = self.failures.load(Ordering::Relaxed);
+        WriteProgress { finished, failures, is_writing, is_failing }
     }
 
     /// Records a failed step, pauses, and returns whether to retry. `passes` marks a shortage of
     /// process resources, which restarts the timeout.
     pub fn bear(&self, error: &dyn Display, passes: bool) -> bool {
+        self.failures.fetch_add(1, Ordering::Relaxed);
         if self.health.has_failed() {
             return false;
         }

@@ -23,6 +23,7 @@ mod space;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::Duration;
 
 use hdds_proto::hdds::{StorageReportProto, StorageTypeProto};
 use hdds_types::ContainerId;
@@ -117,6 +118,8 @@ pub struct Volume {
     failed_checks: AtomicU32,
     check_requested: AtomicBool,
     stalled: AtomicBool,
+    /// Whether the volume has failed because a write does not return.
+    hung: AtomicBool,
     pub(crate) deletion_failures: DeletionFailures,
 }
 
@@ -228,8 +231,17 @@ impl Volume {
         self.is_failed() && !self.settled.swap(true, Ordering::AcqRel)
     }
 
-    /// Closes the database and file system handle of a failed volume.
+    /// Fails the volume because it has completed no write for `waited`. Does not block.
+    pub fn fail_as_hung(&self, waited: Duration) {
+        self.hung.store(true, Ordering::Release);
+        self.health.give_up(&format_args!("a write timed out after {} s", waited.as_secs()));
+    }
+
+    /// Closes the database and file system handle of a failed volume, unless that would wait for a hung write.
     pub(crate) fn close(&self) {
+        if self.hung.load(Ordering::Acquire) {
+            return;
+        }
         self.database.close();
         *self.file_system.lock() = None;
     }
@@ -313,7 +325,7 @@ impl Volume {
     }
 
     /// Has the volume checked in the background.
-    pub(crate) fn request_check(&self) {
+    pub fn request_check(&self) {
         self.check_requested.store(true, Ordering::Release);
     }
 
@@ -336,6 +348,9 @@ impl Volume {
     /// Probes the disk after a file error, and waits while it fails. Returns whether the volume is
     /// still in use. Blocks.
     pub fn check(&self) -> bool {
+        if self.is_failed() {
+            return false;
+        }
         // The error of the step is the caller's.
         let _ = self.persist(|| self.probe());
         !self.is_failed()
@@ -348,7 +363,11 @@ impl Volume {
         if self.is_failed() {
             return false;
         }
-        match self.probe() {
+        // The probe counts as a write, so that an idle disk that hangs is noticed.
+        let running = self.begin_write();
+        let probed = self.probe();
+        drop(running);
+        match probed {
             Ok(()) => {
                 self.failed_checks.store(0, Ordering::Release);
                 if let Err(error) = self.database.write(Batch::default(), Durability::Synced) {
@@ -398,6 +417,9 @@ impl Volume {
 
     /// Walks the disk and takes the sum as used; slow.
     pub fn measure_used(&self) {
+        if self.is_failed() {
+            return;
+        }
         let bytes = tree_bytes(&self.host, &self.root.join("hdds"));
         self.space.set_used(bytes.saturating_sub(self.reserve_bytes()));
         self.space.forget_measurement();
@@ -406,6 +428,9 @@ impl Volume {
 
     /// Writes `scmUsed`: bytes and the time in milliseconds since 1970.
     pub fn save_used(&self) {
+        if self.is_failed() {
+            return;
+        }
         let text = format!("{} {}", self.space.used(), self.host.wall_millis());
         let path = self.root.join("scmUsed");
         if let Err(error) = self.host.replace(&path, &path.with_extension("tmp"), text.as_bytes()) {

@@ -84,6 +84,7 @@ impl Volume {
             file_system: Mutex::new(Some(file_system)),
             file_system_sync: SharedSync::default(),
             stalled: AtomicBool::new(false),
+            hung: AtomicBool::new(false),
             check_requested: AtomicBool::new(false),
             deletion_failures: Default::default(),
             commit: Mutex::new(()),

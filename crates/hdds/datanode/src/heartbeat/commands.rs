@@ -15,6 +15,7 @@ use multiraft::{GroupId, MultiRaft, RaftError, Role};
 use ozone_daemon::now_ms;
 use ozone_daemon::tasks;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::new_pipelines::NewPipelines;
@@ -29,6 +30,8 @@ use crate::scanner;
 /// Delay before SCM is asked to close a pipeline that failed to be created here, because SCM
 /// creates a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
+/// How long further commands wait for the removal of a pipeline. It continues without them, and never ends if it needs a hung volume.
+const REMOVAL_WAIT_MAX: Duration = Duration::from_mins(1);
 
 impl Executor {
     /// Executes queued SCM commands one at a time until `stop`, dropping those of a previous
@@ -139,7 +142,7 @@ async fn execute(node: &Arc<Node>, queued: QueuedCommand, new_pipelines: &mut Ne
                 services.store.volumes().iter().for_each(|volume| volume.measure_used());
             });
             // A panic there is logged by the runtime.
-            let _ = measured.await;
+            let _ = node.stalls.unless_hung(measured).await;
             node.outbox.report_node_now();
         }
         Type::FinalizeNewLayoutVersionCommand => {
@@ -285,10 +288,11 @@ async fn close_pipeline(
             }
         });
     }
-    match services.raft.remove_group(id.0).await {
-        Ok(()) => tracing::info!(pipeline = %id, "pipeline closed"),
-        Err(RaftError::GroupMismatch(_)) => {}
-        Err(error) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
+    match timeout(REMOVAL_WAIT_MAX, services.raft.remove_group(id.0)).await {
+        Ok(Ok(())) => tracing::info!(pipeline = %id, "pipeline closed"),
+        Ok(Err(RaftError::GroupMismatch(_))) => {}
+        Ok(Err(error)) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
+        Err(_) => tracing::warn!(pipeline = %id, "timed out waiting for the pipeline to close"),
     }
     node.outbox.report_pipelines_now();
 }
@@ -312,7 +316,7 @@ async fn close_container(
     let command = command.clone();
     let group = convert::pipeline_id(&command.pipeline_id).map(|id| id.0);
     let group = group.filter(|group| services.raft.info(*group).is_some());
-    let closing = on_disk(services, &container, move |services, container| {
+    let closing = on_disk(node, services, &container, move |services, container| {
         services.dispatcher.close_replica(container, &command, group.is_some())
     });
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
@@ -325,13 +329,15 @@ async fn close_container(
 /// decided without knowing what it holds.
 async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
     let Ok(group) = container.origin_pipeline().parse() else { return false };
+    let remove = || timeout(REMOVAL_WAIT_MAX, services.raft.remove_group(group));
     services.dispatcher.may_need_log(container)
         && services.raft.info(group).is_none()
-        && !matches!(services.raft.remove_group(group).await, Err(RaftError::GroupMismatch(_)))
+        && !matches!(remove().await, Ok(Err(RaftError::GroupMismatch(_))))
 }
 
 /// Runs a step on the container's own lane, behind its writes.
 async fn on_disk<T: Send + 'static>(
+    node: &Node,
     services: &Arc<Services>,
     container: &Arc<Container>,
     step: impl FnOnce(&Services, &Arc<Container>) -> Result<T, StoreError> + Send + 'static,
@@ -341,7 +347,7 @@ async fn on_disk<T: Send + 'static>(
     let log = |error: &StoreError| {
         tracing::warn!(container = %container.id(), %error, "failed to execute a command of SCM");
     };
-    done.wait().await.inspect_err(log).ok()
+    node.stalls.unless_hung(done.wait()).await?.inspect_err(log).ok()
 }
 
 async fn delete_container(
@@ -359,10 +365,10 @@ async fn delete_container(
     if drain_stopped_log(services, &container).await {
         return;
     }
-    let (node, reason) = (node.clone(), deletion_reason(command));
-    on_disk(services, &container, move |services, container| {
+    let (held, reason) = (node.clone(), deletion_reason(command));
+    on_disk(node, services, &container, move |services, container| {
         // Check again, because a slow disk or a paused machine may have delayed this step.
-        if !node.is_in_time(id, deadline) || !node.leadership.counts(term) {
+        if !held.is_in_time(id, deadline) || !held.leadership.counts(term) {
             return Ok(());
         }
         services.dispatcher.delete_replica(container, reason)
@@ -377,7 +383,7 @@ async fn delete_blocks(
 ) {
     let accepted = tasks::spawn_blocking(move || services.dispatcher.accept_deletions(&command));
     // A panic there is logged by the runtime; SCM repeats what is not acknowledged.
-    if let Ok(status) = accepted.await {
+    if let Some(Ok(status)) = node.stalls.unless_hung(accepted).await {
         node.outbox.command_done(&status);
     }
 }
