@@ -101,8 +101,8 @@ def test_ending_the_sessions_of_a_user_leaves_their_keys_and_other_users(cluster
     cluster.client(user, signature_version="s3").list_buckets()
 
 
-@pytest.mark.parametrize("claim", ["sub", "preferred_username", "email"])
-def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster, claim: str) -> None:
+@pytest.mark.parametrize(("claim", "is_verified"), [("sub", True), ("preferred_username", True), ("email", True), ("email", False)])
+def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster, claim: str, is_verified: bool) -> None:
     with Provider(cluster.root) as provider:
         federated = cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage").strip()
         staff = {"ForAnyValue:StringEquals": {f"{provider.name}:groups": "staff"}}
@@ -112,7 +112,7 @@ def test_the_sessions_of_one_person_with_single_sign_on_end(cluster: S3Cluster, 
 
         def log_in(name: str, age_seconds: int | None = 0) -> Credentials:
             issued = {} if age_seconds is None else {"iat": int(time.time()) - age_seconds}
-            sts, token = cluster.client_of(None, "sts"), provider.token(**{"sub": f"id-of-{name}", claim: name}, **issued)
+            sts, token = cluster.client_of(None, "sts"), provider.token(**{"sub": f"id-of-{name}", claim: name}, **issued, email_verified=is_verified)
             return sts.assume_role_with_web_identity(RoleArn=arn, RoleSessionName="test", WebIdentityToken=token)["Credentials"]
 
         ann, bob = log_in("ann"), log_in("bob")

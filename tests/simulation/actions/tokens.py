@@ -148,10 +148,11 @@ class WebTokens(Issuing):
             self.add(Credential(f"the session of {person}, reading {path},", reads, conditions, response.began + SESSION_SECONDS))
 
     @action()
-    def leave(self, _: random.Random) -> None:
+    def leave(self, choice: random.Random) -> None:
         """Ends the sessions of a user who has left. The token that this user still holds must yield no further session."""
         subject = f"leaver{self.ledger.new()}"
-        token = provider.token(json.dumps({"iss": f"https://{self.HOST}", "sub": subject, "iat": 1}))
+        names = {"sub": f"id of {subject}", choice.choice(["sub", "preferred_username", "email", "email"]): subject}
+        token = provider.token(json.dumps({"iss": f"https://{self.HOST}", "iat": 1, "email_verified": choice.random() < 0.5, **names}))
         fields = {"RoleArn": f"arn:aws:iam:::role/{self.STAFF}", "RoleSessionName": "job", "WebIdentityToken": token}
         ended = f"the end of the sessions of {subject}"
         with self.lock, self.ledger.setting({ended: PRESENT}):

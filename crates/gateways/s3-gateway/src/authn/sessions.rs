@@ -31,7 +31,9 @@ const COMPRESSED: &str = "z.";
 pub const RELEASED_CLAIMS: [&str; 7] =
     ["aud", "azp", "email", "groups", "oaud", "preferred_username", "sub"];
 /// The claims besides `sub` by which an administrator can name the person whose sessions end.
-const LOGIN_CLAIMS: [&str; 2] = ["preferred_username", "email"];
+pub const LOGIN_CLAIMS: [&str; 2] = ["preferred_username", "email"];
+/// The entry of [`RoleSession::claims`] with the values of [`LOGIN_CLAIMS`] that policies must not trust, such as an unverified address.
+pub const UNTRUSTED_LOGINS: &str = "_logins";
 /// The entry of [`RoleSession::claims`] with the names of the claims whose values are unknown.
 pub const WITHHELD: &str = "_withheld";
 
@@ -207,6 +209,7 @@ pub fn text_of(token: &str) -> String {
 /// The origins that stand for the login names in the `claims` of a session.
 pub fn login_origins(provider: &str, claims: &BTreeMap<String, Vec<String>>) -> BTreeSet<String> {
     let names = LOGIN_CLAIMS.into_iter().filter_map(|claim| claims.get(claim)?.first());
+    let names = names.chain(claims.get(UNTRUSTED_LOGINS).into_iter().flatten());
     names.map(|name| format!("{provider}:{name}")).collect()
 }
 

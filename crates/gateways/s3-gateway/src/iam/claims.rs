@@ -6,7 +6,7 @@ use oidc::Claims;
 use om_proto::identity::{self, Provider, TAGS_MAX};
 use s3_policy::{SESSION_CLAIMS, fits};
 
-use crate::authn::sessions::{RELEASED_CLAIMS, WITHHELD};
+use crate::authn::sessions::{LOGIN_CLAIMS, RELEASED_CLAIMS, UNTRUSTED_LOGINS, WITHHELD};
 
 /// The claim with the tags of the session. [`FLAT_TAG`] is the prefix of the claims of providers that cannot nest them.
 const TAGS: &str = "https://aws.amazon.com/tags";
@@ -18,6 +18,8 @@ pub(super) struct ClaimKeys {
     pub values: BTreeMap<String, Vec<String>>,
     /// Patterns for the names of the claims whose values are withheld, ambiguous or not strings.
     pub unknown: Vec<String>,
+    /// The login claims as the token has them. A false one can only end the sessions of the token's holder, so it needs no proof.
+    logins: Vec<(&'static str, String)>,
 }
 
 impl ClaimKeys {
@@ -38,7 +40,9 @@ impl ClaimKeys {
             }
         }
         values.extend(others);
-        Self { values, unknown: unknown.iter().map(|it| it.to_lowercase()).collect() }
+        let login = |name| Some((name, oidc::texts_of(claims.get(name)?).into_iter().next()?));
+        let logins = LOGIN_CLAIMS.into_iter().filter_map(login).collect();
+        Self { values, unknown: unknown.iter().map(|it| it.to_lowercase()).collect(), logins }
     }
 
     /// Marks claims as unknown that the client knows of but cannot prove. That only takes permissions away, so any client may do it.
@@ -52,13 +56,16 @@ impl ClaimKeys {
         self.unknown.iter().any(|pattern| fits(pattern, &claim.to_lowercase()))
     }
 
-    /// The claims that a session keeps, with the names of its unknown ones under [`WITHHELD`].
+    /// The claims that a session keeps, with the names of its unknown ones under [`WITHHELD`], and its [`UNTRUSTED_LOGINS`].
     pub fn for_session(&self) -> BTreeMap<String, Vec<String>> {
         let (unknown, known): (Vec<_>, Vec<_>) =
             SESSION_CLAIMS.map(str::to_owned).into_iter().partition(|it| self.is_unknown(it));
         let kept = self.values.iter().filter(|(name, _)| known.contains(name));
-        let withheld = (!unknown.is_empty()).then(|| (WITHHELD.to_owned(), unknown));
-        kept.map(|(name, values)| (name.clone(), values.clone())).chain(withheld).collect()
+        let logins = self.logins.iter().filter(|(claim, _)| self.is_unknown(claim));
+        let logins = logins.map(|(_, value)| value.clone()).collect();
+        let added = [(WITHHELD.to_owned(), unknown), (UNTRUSTED_LOGINS.to_owned(), logins)];
+        let added = added.into_iter().filter(|(_, values)| !values.is_empty());
+        kept.map(|(name, values)| (name.clone(), values.clone())).chain(added).collect()
     }
 }
 
