@@ -460,6 +460,8 @@ impl Driver {
                 self.retry(RetryReason::Unreachable, exception.to_string());
             }
             Some(Exception::StateMachine { class, message }) => {
+                // Only a leader passes a request to its state machine.
+                self.found_leader();
                 self.answer(call, Err(ClientError::StateMachine { class, message }));
             }
             Some(Exception::NotReplicated { level, index, commits, .. }) => {
@@ -469,11 +471,16 @@ impl Driver {
         }
     }
 
-    fn success(&mut self, call: u64, reply: RaftClientReplyProto) {
+    /// Ends the search for a leader, and its timeouts.
+    fn found_leader(&mut self) {
         self.untrusted.clear();
         self.search = None;
         self.silences = 0;
         self.leaderless_since = None;
+    }
+
+    fn success(&mut self, call: u64, reply: RaftClientReplyProto) {
+        self.found_leader();
         {
             let mut known = self.known.lock();
             known.absent.clear();
