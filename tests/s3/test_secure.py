@@ -3,11 +3,16 @@
 import json
 import re
 import subprocess
+import urllib.error
+import urllib.request
 
 import pytest
 
+from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site
 from tests.s3.errors import assert_denied
 from tests.s3.gateway import ACCESS_CONTROL, Client, S3Cluster, cluster_variants, exported, unique
+from tests.s3.guards import restart
 
 KEY_FILE = "ozonide.security.key.file"
 WITHOUT_ACCESS_CONTROL = pytest.mark.s3_cluster({"ozonide.s3.access.control": "false"}, "--secure")
@@ -194,3 +199,28 @@ def test_removing_one_name_lifts_no_deny_of_the_other(team: Team) -> None:
 def test_no_tls_handshake_fails(team: Team) -> None:
     """This test comes last, so that the log has the requests of all other tests."""
     assert "TLS handshake failed" not in team.cluster.log("local")
+
+
+def test_a_disabled_administrator_gets_no_secret_from_the_web_ports(clusters: Clusters) -> None:
+    settings = ACCESS_CONTROL | {"ozone.s3g.secret.http.enabled": "true", "hadoop.user.group.static.mapping.overrides": "bob=ops"}
+    cluster = clusters.add(S3Cluster(clusters.binary, clusters.directory("disabled"), settings, "--secure", "--datanodes", "1"))
+    restart(cluster, {})
+    cluster.ozone("-D", f"{KEY_FILE}={cluster.root}/data/cluster.keys", "keys", "give", "bob", "-o", cluster.root / "bob")
+    cluster.ozone("admin", "user", "add", "bob")
+    cluster.ozone("admin", "user", "disable", "bob")
+    cluster.settings |= {"ozone.administrators.groups": "ops", "ozone.s3.administrators.groups": "ops"}
+    restart(cluster, {})
+
+    def status(method: str, url: str) -> int:
+        header = cluster.ozone("-D", f"{KEY_FILE}={cluster.root / 'bob'}", "keys", "header").strip().split(": ", 1)
+        try:
+            with urllib.request.urlopen(urllib.request.Request(url, headers=dict([header]), method=method)) as response:
+                return response.status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    om = read_site(cluster.conf)["ozone.om.http-address"]
+    requests = [("GET", f"http://{om}/dbCheckpoint"), ("PUT", f"{cluster.web_admin}/secret/carol")]
+    assert [status(*it) for it in requests] == [403, 403]
+    cluster.ozone("admin", "user", "enable", "bob")
+    assert [status(*it) for it in requests] == [200, 200]

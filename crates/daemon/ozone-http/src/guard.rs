@@ -1,6 +1,6 @@
 //! Authentication and authorization for a daemon's HTTP endpoints in a secure cluster.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
@@ -35,7 +35,17 @@ pub struct Guard {
     names: NameRules,
     signer: CookieSigner,
     admins: Administrators,
+    exclusion: OnceLock<Exclusion>,
     restricts_instrumentation: bool,
+}
+
+/// Recognizes the users who are no administrators, whatever the settings list.
+struct Exclusion(Box<dyn Fn(&Visitor) -> bool + Send + Sync>);
+
+impl std::fmt::Debug for Exclusion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Exclusion")
+    }
 }
 
 #[derive(Debug)]
@@ -98,7 +108,24 @@ impl Guard {
         };
         let admins = Administrators::read(conf, &own)?;
         let restricts_instrumentation = conf.boolean(INSTRUMENTATION_FOR_ADMINS, false)?;
-        Ok(Self { proofs, names, signer, admins, restricts_instrumentation })
+        Ok(Self {
+            proofs,
+            names,
+            signer,
+            admins,
+            exclusion: OnceLock::new(),
+            restricts_instrumentation,
+        })
+    }
+
+    /// Denies the administrators' endpoints to these users, even if the settings list them. Only the first call has an effect.
+    pub fn exclude(&self, is_excluded: impl Fn(&Visitor) -> bool + Send + Sync + 'static) {
+        self.exclusion.get_or_init(|| Exclusion(Box::new(is_excluded)));
+    }
+
+    async fn is_admin(&self, visitor: &Visitor) -> bool {
+        !self.exclusion.get().is_some_and(|Exclusion(is_excluded)| is_excluded(visitor))
+            && self.admins.is_admin(&visitor.name).await
     }
 
     pub(crate) fn reload_admins(&self, conf: &Configuration) {
@@ -230,7 +257,7 @@ pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: 
             Err(rejection) => return *rejection,
         };
     let is_for_admins = guard.is_for_admins(request.uri().path());
-    if is_for_admins && !guard.admins.is_admin(&visitor.name).await {
+    if is_for_admins && !guard.is_admin(&visitor).await {
         let text = format!("User {} is unauthorized to access this page.\n", visitor.name);
         return (StatusCode::FORBIDDEN, text).into_response();
     }

@@ -13,6 +13,7 @@ use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::put;
 use ozone_http::axum::{Extension, Router};
 use ozone_http::{Administrators, Bean, Daemon, HttpServer, Ports, Visitor};
+use s3_identities::{Identities, is_unsupported};
 use serde_json::json;
 
 use crate::service::Service;
@@ -121,7 +122,7 @@ impl Secrets {
         let Some(user) = user else { return Ok(caller.principal) };
         let is_own = user == caller.principal
             || self.names.short(&user).is_ok_and(|name| name == caller.name);
-        if is_own || admins.is_admin(&caller.name).await {
+        if is_own || admins.is_admin(&caller.name).await && !self.is_disabled(&caller).await? {
             return Ok(user);
         }
         let text = format!(
@@ -129,6 +130,23 @@ impl Secrets {
             caller.name
         );
         Err(Box::new((StatusCode::FORBIDDEN, text).into_response()))
+    }
+
+    /// The OM cannot reject a disabled administrator by itself, because these requests reach it as the gateway's.
+    async fn is_disabled(&self, caller: &Visitor) -> Result<bool, Box<Response>> {
+        for name in [&caller.name, &caller.principal] {
+            match Identities(&self.client).user(name).await {
+                Ok((user, _)) if user.is_disabled => return Ok(true),
+                Err(error)
+                    if error.status() != Some(Status::AccessIdNotFound)
+                        && !is_unsupported(&error) =>
+                {
+                    return Err(Box::new(error_page(&error)));
+                }
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 
     async fn make(&self, caller: Caller, user: Option<String>, headers: &HeaderMap) -> Response {

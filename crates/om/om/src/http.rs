@@ -51,6 +51,11 @@ pub(crate) fn serve(
         readiness: health::with_disks(readiness(service), disks(service)),
     };
     let settings = service.settings.http_server.clone();
+    if let Some(guard) = &settings.guard {
+        // A checkpoint has the secrets of all users, with which a disabled one could act as another.
+        let rules = service.settings.rules.clone();
+        guard.exclude(move |visitor| rules.is_disabled(&visitor.name, &visitor.principal));
+    }
     HttpServer::serve_with_open(
         ports,
         &settings,

@@ -80,15 +80,6 @@ impl StoredUsers {
     fn is_admin(&self, caller: &Caller<'_>) -> bool {
         self.ask(|tables| tables.is_stored_admin(caller.user))
     }
-
-    /// Whether the caller is disabled under any of their names.
-    fn is_disabled(&self, caller: &Caller<'_>) -> bool {
-        let Caller { user, principal, rules, .. } = *caller;
-        self.ask(|tables| {
-            tables.disabled_users.any(user, |name| name == user || short_name(rules, name) == user)
-                || tables.disabled_users.any(principal, |name| name == principal)
-        })
-    }
 }
 
 impl std::fmt::Debug for StoredUsers {
@@ -156,15 +147,23 @@ impl Rules {
         }
     }
 
+    /// Whether a user is disabled under any of their names. `user` is the short name of `principal`.
+    pub fn is_disabled(&self, user: &str, principal: &str) -> bool {
+        self.stored_users.ask(|tables| {
+            tables.disabled_users.any(user, |name| name == user || short_name(self, name) == user)
+                || tables.disabled_users.any(principal, |name| name == principal)
+        })
+    }
+
     /// Whether the caller is an Ozone administrator. A disabled user is no administrator of any kind, whatever the settings list.
     pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
         (self.admins.include(caller) || self.stored_users.is_admin(caller))
-            && !self.stored_users.is_disabled(caller)
+            && !self.is_disabled(caller.user, caller.principal)
     }
 
     /// Whether the caller may read everything.
     pub(crate) fn is_read_only_admin(&self, caller: &Caller<'_>) -> bool {
-        self.read_only_admins.include(caller) && !self.stored_users.is_disabled(caller)
+        self.read_only_admins.include(caller) && !self.is_disabled(caller.user, caller.principal)
     }
 
     /// Whether the caller is an administrator of either kind by their name or group, and not only because all users are.
@@ -176,7 +175,8 @@ impl Rules {
     /// Whether the caller may manage the S3 secrets of all users.
     pub fn is_s3_admin(&self, caller: &Caller<'_>) -> bool {
         let is_stored = || !self.has_own_s3_admins && self.stored_users.is_admin(caller);
-        (self.s3_admins.include(caller) || is_stored()) && !self.stored_users.is_disabled(caller)
+        (self.s3_admins.include(caller) || is_stored())
+            && !self.is_disabled(caller.user, caller.principal)
     }
 }
 
