@@ -24,6 +24,8 @@ BUCKET = f"{VOLUME}/logs"
 SIZE_WEIGHTS = {1: 200, 700: 600, 5000: 180, 70_000: 19, 1_200_000: 1}
 LOGS_MAX, READERS_MAX, NAMES_MAX = 6, 3, 3
 SOFT_LIMIT_SECONDS = 60
+# SCM repeats a close command after 5 minutes, with the next heartbeat.
+CLOSE_REPEATED_SECONDS = 330
 # A writer learns of a restore "within about 5 s". The limit is twice that, because it looks up its file every 5 s, and the previous lookup may have
 # waited as long for the OM.
 NOTICE_SECONDS = 10
@@ -201,6 +203,14 @@ class Logs(Feature):
             raise Inapplicable
         return log.seal(found)
 
+    def require_fencing(self, client: Ofs | Hdfs) -> None:
+        """Makes a lease recovery by the new client inapplicable while a container may be stuck in CLOSING on datanodes of the last release.
+
+        Those finalize no block in such a container, and an election can lose its close command; see docs/reference/failure-detection.md."""
+        datanodes, recent = set(self.site.datanodes), self.run.latency.since(time.monotonic() - CLOSE_REPEATED_SECONDS)
+        if isinstance(client, Ofs) and datanodes & self.site.programs.keys() and any(datanodes.intersection(it.daemons) for it in recent):
+            raise Inapplicable
+
     def contest(self, log: Log, choice: random.Random) -> None:
         """Lets the writers of a log continue while another client takes the file. Some of them write again only later."""
 
@@ -238,7 +248,8 @@ class Logs(Feature):
         with self.any_log(choice) as log:
             began = time.monotonic()
             self.contest(log, choice)
-            choice.choice(self.systems.streaming).recover_lease(log.path)
+            self.require_fencing(client := choice.choice(self.systems.streaming))
+            client.recover_lease(log.path)
             self.seal(log, choice, began)
             for stream in [it for it in log.streams if choice.random() < 0.5]:
                 self.write(log, stream, choice)
@@ -259,6 +270,7 @@ class Logs(Feature):
             time.sleep(SOFT_LIMIT_SECONDS + 1)
             if log.is_in_doubt:
                 raise Inapplicable
+            self.require_fencing(self.systems.ofs)
             began = time.monotonic()
             self.run.ozone("admin", "om", "lease", "recover", "--path", self.systems.uri(log.path))
             self.seal(log, choice, began)
@@ -274,6 +286,7 @@ class Logs(Feature):
             began, holders = time.monotonic(), [it for it in log.streams if not it.may_fail]
             self.contest(log, choice)
             if recovers:
+                self.require_fencing(client)
                 client.recover_lease(log.path)
             try:
                 writer = client.reopen(log.path)
