@@ -1,7 +1,7 @@
 //! The services as clients see them: ours, and streams shaped as Java shapes them.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use multiraft::RaftSettings;
@@ -278,6 +278,26 @@ async fn our_client_finds_the_leader_and_keeps_the_order_of_its_writes() {
     let rejected = client.write(Bytes::from_static(b"refuse")).await;
     assert!(matches!(rejected, Err(ClientError::StateMachine { .. })), "{rejected:?}");
     client.write(Bytes::from_static(b"more")).await.unwrap();
+    for node in nodes {
+        node.raft.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn our_client_has_found_a_new_leader_that_only_rejects_its_writes() {
+    let root = tempfile::tempdir().unwrap();
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
+    let settings = ClientSettings::default();
+    let client = RaftClient::new(GROUP, peers, None, Channels::default(), settings);
+    client.write(Bytes::from_static(b"first")).await.unwrap();
+    let leader = nodes.iter().position(|n| n.leads(GROUP)).unwrap();
+    nodes[leader].raft.shutdown().await;
+    let end = Instant::now() + settings.leaderless_timeout + Duration::from_secs(1);
+    while Instant::now() < end {
+        let rejected = client.write(Bytes::from_static(b"refuse")).await;
+        assert!(matches!(rejected, Err(ClientError::StateMachine { .. })), "{rejected:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     for node in nodes {
         node.raft.shutdown().await;
     }
