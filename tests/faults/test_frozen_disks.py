@@ -268,6 +268,27 @@ def test_a_volume_that_stays_frozen_fails_and_the_other_volumes_go_on(clusters, 
     cluster.verify()
 
 
+@pytest.mark.parametrize("frozen_disk", ["dn1/first", "dn1/second"])
+def test_a_datanode_joins_new_pipelines_while_an_idle_disk_hangs(clusters, frozen_disk):
+    """No write reveals the hang, so a new Raft log can be the first to meet it."""
+    disks = ["dn1/first", "dn1/second"]
+    cluster = small_disks(clusters, disks, 4096 * MB)
+    cluster.configure("dn1", {"hdds.datanode.dir": ",".join(str(cluster.disks.points[disk]) for disk in disks)})
+    cluster.serve()
+    cluster.expect_errors(*(f"^dn1: .*{error}" for error in (*logs.VOLUME_FAILED, "its log is kept", "timed out creating the log")))
+    with frozen(cluster, frozen_disk):
+        for _ in range(3):
+            former = cluster.admin.pipelines().keys()
+            cluster.admin.run("admin", "pipeline", "close", "--all")
+
+            def has_new_pipeline(former=former) -> bool:
+                return any({"dn1", "dn2", "dn3"} <= set(members) for id, members in cluster.admin.pipelines("OPEN").items() if id not in former)
+
+            cluster.until("the datanode joins a new pipeline", has_new_pipeline, cluster.admin.pipelines, 400)
+        assert cluster.slowest_write(MIXED, 2) <= WRITE_SECONDS_MAX
+    cluster.verify()
+
+
 def test_a_datanode_exits_if_its_only_disk_stays_frozen(clusters, note):
     """The disk also has the datanode's metadata and Raft logs."""
     cluster = small_disks(clusters, ["dn1"], 4096 * MB)

@@ -123,7 +123,7 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
             is_writing |= !wait.is_zero();
             stalled.extend(logs.entry(group).or_default().sample_wait(wait, now).then_some(group));
         }
-        let mut has_working_volume = false;
+        let mut unusable = Vec::new();
         for (volume, detectors) in &mut volumes {
             let mut is_stalled = false;
             for ((detector, hang), writes) in detectors.iter_mut().zip(volume.write_progress()) {
@@ -134,13 +134,17 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
                 handle_hang(&node, &services, volume, hang.sample(writes, interval));
             }
             volume.set_stalled(is_stalled);
-            has_working_volume |= !is_stalled && !volume.is_failed();
+            if is_stalled || volume.is_failed() {
+                unusable.push(volume.root().to_owned());
+            }
             if is_stalled {
                 let open = store.writable_containers();
                 let here = open.iter().filter(|it| Arc::ptr_eq(it.volume(), volume));
                 stalled.extend(here.filter_map(|it| it.origin_pipeline().parse::<GroupId>().ok()));
             }
         }
+        let has_working_volume = unusable.len() < volumes.len();
+        raft.set_hung_directories(unusable);
         let has_written = std::mem::replace(&mut last_finished, all_finished) != all_finished;
         interval = if is_writing || has_written { SAMPLE_INTERVAL } else { IDLE_SAMPLE_INTERVAL };
         let since = node.stalls.all_volumes.lock().unwrap_or(now);

@@ -28,6 +28,7 @@ use crate::durability::Durability;
 use crate::error::{RaftError, StartError};
 use crate::group::{Event, Group};
 use crate::group_changes::GroupChanges;
+use crate::hung_disks::HungDisks;
 use crate::removal;
 use crate::settings::RaftSettings;
 use crate::state_machine::StateMachines;
@@ -66,6 +67,7 @@ pub(crate) struct Engine {
     /// Groups that have a directory but do not run: their log failed to open, or their removal has not finished.
     stopped: Mutex<FxHashMap<GroupId, Disk>>,
     changes: GroupChanges,
+    pub hung: HungDisks,
     stopping: AtomicBool,
     services: Mutex<Option<Services>>,
     ticker: Mutex<Option<JoinHandle<()>>>,
@@ -146,6 +148,7 @@ impl MultiRaft {
             groups: RwLock::default(),
             stopped: Mutex::default(),
             changes: GroupChanges::default(),
+            hung: HungDisks::default(),
             stopping: AtomicBool::new(false),
             services: Mutex::new(None),
             ticker: Mutex::new(None),
@@ -487,11 +490,18 @@ impl Engine {
             let groups = self.groups.read();
             let used =
                 |disk: &Disk| groups.values().filter(|r| r.disk.path() == disk.path()).count();
-            let has = |disk: &&Disk| disk.path().join(id.to_string()).exists();
+            // Not even a lookup may touch a hung disk.
+            let has = |disk: &&Disk| match self.hung.contains(disk.path()) {
+                true => self.stopped.lock().get(&id).is_some_and(|it| it.path() == disk.path()),
+                false => disk.path().join(id.to_string()).exists(),
+            };
             let is_slow = |disk: &Disk| disk.workload().delay >= SLOW;
             let is_full = |disk: &Disk| disk.is_nearly_full(self.settings.new_log_free_bytes_min);
             let mut disks = self.disks.clone();
-            disks.sort_by_cached_key(|disk| (is_full(disk), is_slow(disk), used(disk)));
+            disks.sort_by_cached_key(|disk| {
+                let is_hung = self.hung.contains(disk.path());
+                (is_hung, is_hung || is_full(disk), is_slow(disk), used(disk))
+            });
             // If the group has a directory that failed to open at startup, retry it instead of
             // creating a second one.
             match self.disks.iter().find(has) {
@@ -503,7 +513,7 @@ impl Engine {
         let mut opened = Err(RaftError::AlreadyClosed(id));
         for disk in disks {
             let path = disk.path().to_owned();
-            opened = self.clone().open(id, disk, peers.clone()).await;
+            opened = self.hung.watch(id, &path, self.clone().open(id, disk, peers.clone())).await;
             match &opened {
                 Ok(()) => {
                     self.machines.added(id);

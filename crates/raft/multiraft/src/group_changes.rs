@@ -1,11 +1,16 @@
 //! The locks for adding and removing groups. A removal waits for the state machine, whose disk may hang, so it blocks no other group.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::time::timeout;
 
 use crate::types::GroupId;
+
+/// How long an addition waits for the previous one, whose disk may hang.
+const ADDITION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The locks, in the order in which they are taken.
 #[derive(Default)]
@@ -29,9 +34,9 @@ impl GroupChanges {
         (all, group.lock_owned().await)
     }
 
-    /// Also excludes the additions of other groups, since each chooses its disk by the groups that exist.
-    pub async fn adding(&self, id: GroupId) -> (GroupGuard<'_>, MutexGuard<'_, ()>) {
-        (self.of_group(id).await, self.additions.lock().await)
+    /// Also waits for the additions of other groups, since each chooses its disk by the groups that exist.
+    pub async fn adding(&self, id: GroupId) -> (GroupGuard<'_>, Option<MutexGuard<'_, ()>>) {
+        (self.of_group(id).await, timeout(ADDITION_WAIT_MAX, self.additions.lock()).await.ok())
     }
 
     /// Waits for the changes in progress, and excludes further ones.

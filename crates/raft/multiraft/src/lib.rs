@@ -44,6 +44,7 @@ mod give_way;
 mod group;
 mod group_changes;
 mod handlers;
+mod hung_disks;
 mod info;
 mod lease;
 mod linger;

@@ -30,8 +30,8 @@ use crate::scanner;
 /// Delay before SCM is asked to close a pipeline that failed to be created here, because SCM
 /// creates a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
-/// How long further commands wait for the removal of a pipeline. It continues without them, and never ends if it needs a hung volume.
-const REMOVAL_WAIT_MAX: Duration = Duration::from_mins(1);
+/// How long further commands wait for the creation or removal of a pipeline. It continues without them, and never ends if it needs a hung disk.
+const GROUP_CHANGE_WAIT_MAX: Duration = Duration::from_mins(1);
 
 impl Executor {
     /// Executes queued SCM commands one at a time until `stop`, dropping those of a previous
@@ -179,7 +179,9 @@ async fn create_pipeline(
         tracing::warn!(pipeline = %id, "invalid createPipeline command: a datanode has no ports");
         return;
     }
-    match services.raft.add_group(id.0, peers.clone()).await {
+    let added = timeout(GROUP_CHANGE_WAIT_MAX, services.raft.add_group(id.0, peers.clone())).await;
+    let message = "timed out creating the log".to_owned();
+    match added.unwrap_or(Err(RaftError::Log { group: id.0, message })) {
         Ok(()) => tracing::info!(pipeline = %id, peers = peers.len(), "pipeline created"),
         Err(RaftError::AlreadyExists(_)) => {
             let (raft, peers) = (services.raft.clone(), peers.clone());
@@ -288,7 +290,7 @@ async fn close_pipeline(
             }
         });
     }
-    match timeout(REMOVAL_WAIT_MAX, services.raft.remove_group(id.0)).await {
+    match timeout(GROUP_CHANGE_WAIT_MAX, services.raft.remove_group(id.0)).await {
         Ok(Ok(())) => tracing::info!(pipeline = %id, "pipeline closed"),
         Ok(Err(RaftError::GroupMismatch(_))) => {}
         Ok(Err(error)) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
@@ -329,7 +331,7 @@ async fn close_container(
 /// decided without knowing what it holds.
 async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
     let Ok(group) = container.origin_pipeline().parse() else { return false };
-    let remove = || timeout(REMOVAL_WAIT_MAX, services.raft.remove_group(group));
+    let remove = || timeout(GROUP_CHANGE_WAIT_MAX, services.raft.remove_group(group));
     services.dispatcher.may_need_log(container)
         && services.raft.info(group).is_none()
         && !matches!(remove().await, Ok(Err(RaftError::GroupMismatch(_))))
