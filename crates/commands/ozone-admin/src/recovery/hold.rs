@@ -92,8 +92,13 @@ fn forgotten_protections(
             return (*until_ms, Some(note));
         }
         // Without an archive, nothing confirms the record of an OM that was down during a backup.
-        Ok(points) if !points.is_enabled => return (0, Some(FORGOTTEN_PROTECTIONS.to_owned())),
+        Ok(archive::Response { protected_until_ms: Some(_), is_enabled: false, .. }) => {
+            return (0, Some(FORGOTTEN_PROTECTIONS.to_owned()));
+        }
         Ok(archive::Response { protected_until_ms: Some(_), .. }) => return (0, None),
+        Ok(archive::Response { is_enabled: false, .. }) => {
+            "there is no archive, and the leading Ozone Manager has no record of its own".to_owned()
+        }
         Ok(archive::Response { error: Some(error), .. }) => error.clone(),
         Ok(_) => "the running datanodes have none of its blocks".to_owned(),
         Err(error) => error.to_string(),
@@ -101,7 +106,7 @@ fn forgotten_protections(
     // The new protection replaces the archive's record, so it must outlast any that a backup can have.
     let until_ms = now_ms.saturating_add(PROTECTION_MAX.as_secs() * 1_000);
     let note = format!(
-        "Failed to read from the archive how long the backups are protected: {cause}. All data that exists now stays for 100 years. \
+        "Failed to find out how long the backups are protected: {cause}. All data that exists now stays for 100 years. \
          Once the earlier backups are no longer needed, free it with `ozone admin recovery expire --before TIME --backups` and a time after this release"
     );
     (until_ms, Some(note))

@@ -10,7 +10,7 @@ use super::service::Service;
 const SAFE_MODE_WAIT_SECONDS: u32 = 300;
 /// The advice works because a protection covers every block that exists when its backup ends, which includes the blocks of all earlier backups.
 const FORGOTTEN_PROTECTIONS: &str = "Warning: SCM has forgotten the protections of the backups that its state lacks. The release takes them from the Ozone Manager or the archive. \
-    If the Ozone Managers are lost too and there is no archive, those backups may lose their data; to keep them whole, first run `ozone admin backup NEW_DIR --protect DURATION`.";
+    Without an archive, a backup of which the Ozone Manager has not learned may lose its data; to keep it whole, first run `ozone admin backup NEW_DIR --protect DURATION`.";
 
 /// What has become of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
