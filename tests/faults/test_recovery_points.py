@@ -328,12 +328,25 @@ def test_a_failed_test_of_the_archive_leaves_no_directory_behind(clusters: Clust
     assert not (cluster.root / "data/om1/om.db.from-archive").exists()
 
 
-def test_without_an_archive_the_release_after_a_rebuild_of_scm_names_the_forgotten_protections(clusters: Clusters) -> None:
+def test_without_an_archive_a_protected_backup_stays_whole_when_a_new_om_leads_at_the_release(clusters: Clusters) -> None:
     cluster = restorable(clusters, settings=NO_ARCHIVE)
-    cluster.put("key", 1_000)
-    cluster.back_up("backup", "--protect", "7d")
+    keys = {"key": cluster.put("key", 100_000)}
+    backup = cluster.back_up("backup", "--protect", "7d")
     rebuild_scm(cluster, has_archive=False)
     lose_record_of_protections(cluster)
+    cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
+    released = cluster.admin.attempt("admin", "recovery", "release")
+    assert not released.returncode and "how long the backups are protected" in released.stderr, released
+    cluster.delete("key")
+    free_everything_unprotected(cluster)
+    cluster.repair("om1", "restore", backup)
+    cluster.verify(keys)
+
+
+def test_without_an_archive_the_release_after_a_rebuild_of_scm_warns_of_protections_that_the_om_has_missed(clusters: Clusters) -> None:
+    cluster = restorable(clusters, settings=NO_ARCHIVE)
+    cluster.put("key", 1_000)
+    rebuild_scm(cluster, has_archive=False)
     cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
     released = cluster.admin.attempt("admin", "recovery", "release")
     assert not released.returncode and "gives up the data of the protected backups" in released.stderr, released
