@@ -290,13 +290,36 @@ async fn close_pipeline(
             }
         });
     }
-    match timeout(GROUP_CHANGE_WAIT_MAX, services.raft.remove_group(id.0)).await {
-        Ok(Ok(())) => tracing::info!(pipeline = %id, "pipeline closed"),
-        Ok(Err(RaftError::GroupMismatch(_))) => {}
-        Ok(Err(error)) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
-        Err(_) => tracing::warn!(pipeline = %id, "timed out waiting for the pipeline to close"),
+    match remove_group(node, services, id.0).await {
+        Some(Ok(())) => tracing::info!(pipeline = %id, "pipeline closed"),
+        Some(Err(RaftError::GroupMismatch(_))) => {}
+        Some(Err(error)) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
+        None => tracing::warn!(pipeline = %id, "timed out waiting for the pipeline to close"),
     }
     node.outbox.report_pipelines_now();
+}
+
+/// Removes a Raft group, or returns `None` while its removal hangs. Only the first command waits for that, since each of the pipeline's
+/// containers brings further ones.
+async fn remove_group(
+    node: &Node,
+    services: &Services,
+    group: GroupId,
+) -> Option<Result<(), RaftError>> {
+    let raft = services.raft.clone();
+    let mut removal = {
+        let mut removals = node.stalls.removals.lock();
+        removals.retain(|_, removal| !removal.is_finished());
+        if removals.contains_key(&group) {
+            return None;
+        }
+        tasks::spawn(async move { raft.remove_group(group).await })
+    };
+    let Ok(removed) = timeout(GROUP_CHANGE_WAIT_MAX, &mut removal).await else {
+        node.stalls.removals.lock().insert(group, removal.abort_handle());
+        return None;
+    };
+    removed.ok()
 }
 
 /// Closes a replica through its pipeline if that runs here. Otherwise it becomes CLOSED with
@@ -312,7 +335,7 @@ async fn close_container(
         tracing::info!(container = %id, "ignored a close command: container not found");
         return;
     };
-    if drain_stopped_log(services, &container).await {
+    if drain_stopped_log(node, services, &container).await {
         return;
     }
     let command = command.clone();
@@ -329,12 +352,14 @@ async fn close_container(
 
 /// Removes the pipeline of a replica if its log is here but does not run. Returns whether there was such a log: SCM has then
 /// decided without knowing what it holds.
-async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
+async fn drain_stopped_log(node: &Node, services: &Services, container: &Container) -> bool {
     let Ok(group) = container.origin_pipeline().parse() else { return false };
-    let remove = || timeout(GROUP_CHANGE_WAIT_MAX, services.raft.remove_group(group));
     services.dispatcher.may_need_log(container)
         && services.raft.info(group).is_none()
-        && !matches!(remove().await, Ok(Err(RaftError::GroupMismatch(_))))
+        && !matches!(
+            remove_group(node, services, group).await,
+            Some(Err(RaftError::GroupMismatch(_)))
+        )
 }
 
 /// Runs a step on the container's own lane, behind its writes.
@@ -364,7 +389,7 @@ async fn delete_container(
         tracing::warn!(container = %id, "ignored a delete command for another replica index");
         return;
     }
-    if drain_stopped_log(services, &container).await {
+    if drain_stopped_log(node, services, &container).await {
         return;
     }
     let (held, reason) = (node.clone(), deletion_reason(command));
