@@ -238,10 +238,10 @@ def test_a_volume_that_stays_frozen_fails_and_the_other_volumes_go_on(clusters, 
     use_as_volumes(cluster, disks)
     cluster.serve()
 
-    def block_files(disk: str) -> int:
-        return len(list(cluster.disks.points[disk].rglob("*.block")))
+    def block_files(disk: str) -> set[str]:
+        return {path.name for path in cluster.disks.points[disk].rglob("*.block")}
 
-    while min(map(block_files, disks)) < 9:
+    while min(len(block_files(disk)) for disk in disks) < 9:
         cluster.slowest_write([200_000] * 4, 1)
         cluster.close_containers()
     containers = [id for id, state in cluster.admin.containers().items() if state == "CLOSED"]
@@ -261,7 +261,7 @@ def test_a_volume_that_stays_frozen_fails_and_the_other_volumes_go_on(clusters, 
         cluster.until("the other disk has all closed containers", are_restored, cluster.replica_states, 400)
         before = block_files(other_disk)
         cluster.delete_a_third()
-        cluster.until("the other disk deletes blocks", lambda: block_files(other_disk) < before, seconds=400)
+        cluster.until("the other disk deletes blocks", lambda: before - block_files(other_disk), seconds=400)
         pipelines = cluster.admin.pipelines().keys()
         cluster.admin.run("admin", "pipeline", "close", "--all")
 
