@@ -203,12 +203,12 @@ class Logs(Feature):
             raise Inapplicable
         return log.seal(found)
 
-    def require_fencing(self, client: Ofs | Hdfs) -> None:
-        """Makes a lease recovery by the new client inapplicable while a container may be stuck in CLOSING on datanodes of the last release.
+    def require_fencing(self) -> None:
+        """Makes a lease recovery inapplicable while a container may be stuck in CLOSING on datanodes of the last release.
 
         Those finalize no block in such a container, and an election can lose its close command; see docs/reference/failure-detection.md."""
         datanodes, recent = set(self.site.datanodes), self.run.latency.since(time.monotonic() - CLOSE_REPEATED_SECONDS)
-        if isinstance(client, Ofs) and datanodes & self.site.programs.keys() and any(datanodes.intersection(it.daemons) for it in recent):
+        if datanodes & self.site.programs.keys() and any(datanodes.intersection(it.daemons) for it in recent):
             raise Inapplicable
 
     def contest(self, log: Log, choice: random.Random) -> None:
@@ -245,11 +245,11 @@ class Logs(Feature):
 
     @action(weight=3, covers=["RecoverLease"])
     def recover(self, choice: random.Random) -> None:
+        self.require_fencing()
         with self.any_log(choice) as log:
             began = time.monotonic()
             self.contest(log, choice)
-            self.require_fencing(client := choice.choice(self.systems.streaming))
-            client.recover_lease(log.path)
+            choice.choice(self.systems.streaming).recover_lease(log.path)
             self.seal(log, choice, began)
             for stream in [it for it in log.streams if choice.random() < 0.5]:
                 self.write(log, stream, choice)
@@ -270,7 +270,7 @@ class Logs(Feature):
             time.sleep(SOFT_LIMIT_SECONDS + 1)
             if log.is_in_doubt:
                 raise Inapplicable
-            self.require_fencing(self.systems.ofs)
+            self.require_fencing()
             began = time.monotonic()
             self.run.ozone("admin", "om", "lease", "recover", "--path", self.systems.uri(log.path))
             self.seal(log, choice, began)
@@ -279,6 +279,8 @@ class Logs(Feature):
     def take_over(self, choice: random.Random) -> None:
         """Reopens a log with another client. Without a lease recovery, that client gets an open file only if the lease has expired."""
         client, recovers = choice.choice(self.systems.streaming), choice.random() < 0.75
+        if recovers:
+            self.require_fencing()
         with self.any_log(choice) as log:
             # Each stream must have written something, because as in HDFS two streams of one client differ only by their blocks.
             for stream in [it for it in log.streams if isinstance(it.client, Hdfs) and not it.version.has_grown()]:
@@ -286,7 +288,6 @@ class Logs(Feature):
             began, holders = time.monotonic(), [it for it in log.streams if not it.may_fail]
             self.contest(log, choice)
             if recovers:
-                self.require_fencing(client)
                 client.recover_lease(log.path)
             try:
                 writer = client.reopen(log.path)
