@@ -13,6 +13,7 @@ from typing import Any
 
 from tests.harness import logs, sigv4
 from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site, write_site
 from tests.harness.disks import mounted
 from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
@@ -62,6 +63,12 @@ class SmallDisks(Machines):
             return False
         self.objects.s3_objects[name], self.sizes[name] = digest(data), size
         return True
+
+    def use_as_volumes(self, datanode: str, disks: list[str]) -> None:
+        """Makes these disks the volumes of a datanode. They have its Raft logs too, as they do by default."""
+        site = read_site(conf := self.root / "conf" / datanode)
+        del site["hdds.container.ratis.datanode.storage.dir"]
+        write_site(conf, site | {"hdds.datanode.dir": ",".join(str(self.disks.points[disk]) for disk in disks)})
 
     def leave_free(self, free_bytes: int) -> None:
         """Permanently takes all but `free_bytes` of every disk, as other software might."""

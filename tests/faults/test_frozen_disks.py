@@ -12,7 +12,6 @@ import pytest
 from tests.faults.erasure_coded import EC
 from tests.faults.small_disks import MANAGERS, MB, MIXED, SmallDisks, of_datanodes, small_disks
 from tests.harness import logs
-from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import deployed, machine_of
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import seconds_of
@@ -224,18 +223,11 @@ def test_writes_resume_soon_after_the_only_disk_was_frozen(clusters, note):
     note(cluster.verify())
 
 
-def use_as_volumes(cluster: SmallDisks, disks: list[str]) -> None:
-    """Makes these the volumes of dn1. They have its Raft logs too, as they do by default."""
-    site = read_site(conf := cluster.root / "conf" / "dn1")
-    del site["hdds.container.ratis.datanode.storage.dir"]
-    write_site(conf, site | {"hdds.datanode.dir": ",".join(str(cluster.disks.points[disk]) for disk in disks)})
-
-
 def test_a_volume_that_stays_frozen_fails_and_the_other_volumes_go_on(clusters, note):
     """SCM restores the replicas on the datanode's other disk. The commands and the pipeline that hang on the frozen disk do not block later ones."""
     frozen_disk, other_disk = disks = ["dn1/first", "dn1/second"]
     cluster = small_disks(clusters, disks, 4096 * MB)
-    use_as_volumes(cluster, disks)
+    cluster.use_as_volumes("dn1", disks)
     cluster.serve()
 
     def block_files(disk: str) -> set[str]:
@@ -281,7 +273,7 @@ def test_a_datanode_joins_new_pipelines_while_an_idle_disk_hangs(clusters, froze
     """No write reveals the hang, so a new Raft log can be the first to meet it."""
     disks = ["dn1/first", "dn1/second"]
     cluster = small_disks(clusters, disks, 4096 * MB)
-    use_as_volumes(cluster, disks)
+    cluster.use_as_volumes("dn1", disks)
     cluster.serve()
     cluster.expect_errors(*(f"^dn1: .*{error}" for error in (*logs.VOLUME_FAILED, "its log is kept", "timed out creating the log")))
     with frozen(cluster, frozen_disk):

@@ -11,7 +11,6 @@ import pytest
 
 from tests.faults.small_disks import MB, PUT_SECONDS, SmallDisks, of_datanodes, small_disks
 from tests.harness import logs
-from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
 from tests.harness.traffic import LoadBalancer, S3Client, Worker
@@ -204,10 +203,7 @@ def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, lef
     """The Raft logs are on the data disks, as they are by default."""
     cluster = small_disks(clusters, of_datanodes("/a") + of_datanodes("/b"), 10 * GB)
     for name in cluster.datanodes:
-        site = read_site(cluster.root / "conf" / name)
-        del site["hdds.container.ratis.datanode.storage.dir"]
-        volumes = ",".join(str(cluster.disks.points[f"{name}/{disk}"]) for disk in "ab")
-        write_site(cluster.root / "conf" / name, site | {"hdds.datanode.dir": volumes})
+        cluster.use_as_volumes(name, [f"{name}/a", f"{name}/b"])
     cluster.serve()
     cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
     assert all(cluster.put(200_000, 30) for _ in range(12))
