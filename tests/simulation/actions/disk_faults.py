@@ -94,11 +94,13 @@ class Disks(Fault):
     @action()
     def freeze(self, choice: random.Random) -> None:
         disk, names = self.choose_disk(choice)
-        self.expect_errors(names, [*logs.VOLUME_FAILED, "every volume of hdds.datanode.dir has failed"])
+        self.expect_errors(names, logs.VOLUME_FAILED)
         with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS, kind="disk"):
             with self.aimed_at(choice.choice(names), choice):
                 disk.freeze(reads_too=choice.random() < 0.5)
-            self.hold(names, seconds := duration(choice), DISK_NOTICE_SECONDS)
+            if (seconds := duration(choice)) >= HUNG_SECONDS:
+                self.expect_errors(names, ["every volume of hdds.datanode.dir has failed"])
+            self.hold(names, seconds, DISK_NOTICE_SECONDS)
             disk.heal()
             if seconds >= HUNG_SECONDS and (datanodes := [name for name in names if name in self.site.datanodes]):
                 self.site.crash(*datanodes)
