@@ -191,8 +191,13 @@ pub fn prepare(
     caller: &Caller<'_>,
     term: u64,
 ) -> Result<Needs, Failure> {
-    if operation.inode_action().is_some() || request.recover_lease_request.is_some() {
-        ns.cache().renewals.lead(term, caller.now);
+    let renewals = &ns.cache().renewals;
+    if caller.doubt_ms > 0 {
+        // The write may date a lease, which would count from the next periodic check if only that noted the jump.
+        renewals.lead(term, caller.now);
+        renewals.note_doubt(caller.now, caller.doubt_ms);
+    } else if operation.inode_action().is_some() || request.recover_lease_request.is_some() {
+        renewals.lead(term, caller.now);
     }
     Ok(Needs {
         blocks: command::prepare_decoded(operation, request, ns, caller)?,

@@ -172,7 +172,9 @@ fn a_jump_that_leaves_a_doubt_neither_ends_a_lease_nor_prolongs_a_later_one() {
     };
     om.ok(create_leased("before"));
     (om.now, om.doubt_ms) = (om.now + jump, jump);
-    om.cache.renewals.note_doubt(om.now, om.doubt_ms);
+    let mut request = create_leased("after");
+    let mut operation = crate::Operation::of_request(&request);
+    crate::leader::prepare(&mut operation, &mut request, &om.ns(), &om.caller(), 0).unwrap();
     om.ok(create_leased("after"));
     let end = om.now + limit;
     may_recover_at(&mut om, "before", end);
