@@ -121,7 +121,7 @@ def measure(binary, settings, objects):
         before = on_disk(data)
         *_, rate = write(cluster, "1KB", objects, 64, "k")
         size, files = (now - then for now, then in zip(on_disk(data), before, strict=True))
-        logs, _ = on_disk(data / "ratis")
+        logs, _ = on_disk(data / "hdds" / "raft-log")
         yield f"{objects:,} objects of 1 KB", f"{rate:.0f}/s; {size / objects / 1024:.2f} times the data, {files} files; {logs >> 20} MiB of logs"
         cluster.crash(*cluster.datanodes)
         began = time.monotonic()

@@ -13,7 +13,6 @@ from typing import Any
 
 from tests.harness import logs, sigv4
 from tests.harness.clusters import Clusters
-from tests.harness.configuration import read_site, write_site
 from tests.harness.disks import mounted
 from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
@@ -65,10 +64,12 @@ class SmallDisks(Machines):
         return True
 
     def use_as_volumes(self, datanode: str, disks: list[str]) -> None:
-        """Makes these disks the volumes of a datanode. They have its Raft logs too, as they do by default."""
-        site = read_site(conf := self.root / "conf" / datanode)
-        del site["hdds.container.ratis.datanode.storage.dir"]
-        write_site(conf, site | {"hdds.datanode.dir": ",".join(str(self.disks.points[disk]) for disk in disks)})
+        self.configure(datanode, {"hdds.datanode.dir": ",".join(str(self.disks.points[disk]) for disk in disks)})
+
+    def move_raft_logs(self) -> None:
+        """Gives each datanode the directory `ratis` for its Raft logs, which are otherwise on its data disks."""
+        for name in self.datanodes:
+            self.configure(name, {"hdds.container.ratis.datanode.storage.dir": self.root / "data" / name / "ratis"})
 
     def leave_free(self, free_bytes: int) -> None:
         """Permanently takes all but `free_bytes` of every disk, as other software might."""

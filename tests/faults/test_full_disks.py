@@ -168,6 +168,8 @@ def test_writes_resume_once_a_full_metadata_disk_has_room(clusters, disks, setti
     settings = {key: value.format(root=clusters.root) for key, value in settings.items()}
     # A full OM or SCM is tested without HA, because otherwise another member would take over.
     cluster = small_disks(clusters, disks, 256 * MB, settings=settings, ha=clusters.options.ha and disks[0].startswith("dn"))
+    if disks[0].endswith("/ratis"):
+        cluster.move_raft_logs()
     cluster.serve()
     cluster.slowest_write(MIXED, 1)
     daemons = [disk.split("/")[0] for disk in disks]

@@ -332,7 +332,7 @@ def test_an_open_cluster_becomes_secure(unstarted, note):
     cluster.make_secure()
     cluster.up(*cluster.datanodes, *cluster.oms, *reversed(cluster.scms))
     read = cluster.verify()
-    folders = ["meta", "hdds/hdds", "hdds/raft-log" if cluster.options.on_hosts else "ratis"]
+    folders = ["meta", "hdds/hdds", "hdds/raft-log"]
     for path in [cluster.data("om1"), cluster.data("scm1"), *(cluster.data("dn1") / folder for folder in folders)]:
         assert stat.S_IMODE(path.stat().st_mode) == 0o700, f"{path} is open to others"
     note(read)

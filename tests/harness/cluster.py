@@ -266,7 +266,6 @@ class Separate(Cluster):
                     "ozone.scm.datanode.id.dir": data / "meta",
                     "hdds.datanode.dir": data / "hdds",
                     "hdds.datanode.hostname": self.host(name),
-                    "hdds.container.ratis.datanode.storage.dir": data / "ratis",
                     "hdds.container.ipc.port": next(ports),
                     "hdds.container.ratis.ipc.port": next(ports),
                     "hdds.container.ratis.admin.port": next(ports),
