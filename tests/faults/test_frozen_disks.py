@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import re
+import shutil
 import time
 from collections.abc import Iterator
 
@@ -91,6 +92,8 @@ def test_a_replaced_leader_rejects_nothing_by_its_stale_namespace(clusters):
 def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, fault, errors, note):
     """The leader's disk freezes, with or without its Raft log, or the directory of its containers disappears. No write takes over 2 s."""
     cluster = small_disks(clusters, of_datanodes(directory), 4096 * MB)
+    if directory:
+        cluster.move_raft_logs()
     cluster.serve()
     cluster.slowest_write(MIXED, 2)
     leader = pipeline_leader(cluster)
@@ -286,6 +289,36 @@ def test_a_datanode_joins_new_pipelines_while_an_idle_disk_hangs(clusters, froze
 
             cluster.until("the datanode joins a new pipeline", has_new_pipeline, cluster.admin.pipelines, 400)
         assert cluster.slowest_write(MIXED, 2) <= WRITE_SECONDS_MAX
+    cluster.verify()
+
+
+def test_replicas_are_restored_soon_after_a_disk_with_raft_logs_is_replaced(clusters):
+    """A stale replica on the other disk stays as long as its Raft log may return, so the datanode rejects its deletion until then."""
+    disks = ["dn1/first", "dn1/second"]
+    cluster = small_disks(clusters, disks, 4096 * MB)
+    cluster.use_as_volumes("dn1", disks)
+    cluster.serve()
+    cluster.slowest_write(MIXED, 3)
+    volumes = {disk: cluster.disks.points[disk] for disk in disks}
+
+    def has_log_of_the_other(disk: str) -> bool:
+        descriptors = "".join(path.read_text() for it in disks if it != disk for path in volumes[it].rglob("*.container"))
+        return any(log.name in descriptors for log in (volumes[disk] / "raft-log").iterdir())
+
+    lost = next(filter(has_log_of_the_other, disks))
+    cluster.expect_errors("^dn1: ")
+    cluster.disks.fail(lost)
+    cluster.slowest_write(MIXED, 3)
+    cluster.until("the deletion is rejected", lambda: "its log is kept" in (cluster.root / "dn1.log").read_text(), seconds=200)
+    time.sleep(330)
+    assert "UNDER_REPLICATED" in cluster.problems()
+    cluster.crash("dn1")
+    cluster.disks.disks[lost].heal()
+    for path in volumes[lost].iterdir():
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+    (volumes[lost] / "replacement").touch()
+    cluster.start_missing()
+    cluster.until("the status is OK", lambda: not cluster.problems(), cluster.problems, 120)
     cluster.verify()
 
 

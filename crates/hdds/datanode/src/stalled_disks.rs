@@ -10,7 +10,6 @@ use container_store::{Volume, WriteProgress};
 use multiraft::{GroupId, StallDetector};
 use ozone_daemon::stop;
 use parking_lot::Mutex;
-use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::background::NO_DISK_LEFT;
@@ -31,8 +30,6 @@ pub(crate) struct Stalls {
     all_volumes: Mutex<Option<Instant>>,
     has_hung_volume: AtomicBool,
     next_hang: Mutex<CancellationToken>,
-    /// The removals of Raft groups for which a command has stopped waiting.
-    pub removals: Mutex<BTreeMap<GroupId, AbortHandle>>,
 }
 
 impl Stalls {

@@ -200,6 +200,11 @@ impl MultiRaft {
         self.engine.clone().remove_group(id, delete).await
     }
 
+    /// For how long the addition or removal of a group has been in progress; zero if there is none. A further one would wait for it.
+    pub fn change_duration(&self, id: GroupId) -> Duration {
+        self.engine.changes.duration(id)
+    }
+
     /// Retries the removals that failed or that a crash interrupted.
     pub async fn resume_removals(&self) {
         self.engine.resume_removals().await;

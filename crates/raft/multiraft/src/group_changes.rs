@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::types::GroupId;
 
@@ -16,8 +16,20 @@ const ADDITION_WAIT_MAX: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct GroupChanges {
     all: RwLock<()>,
-    groups: parking_lot::Mutex<FxHashMap<GroupId, Arc<Mutex<()>>>>,
+    groups: parking_lot::Mutex<FxHashMap<GroupId, GroupLock>>,
     additions: Mutex<()>,
+}
+
+struct GroupLock {
+    lock: Arc<Mutex<()>>,
+    /// When the first of the changes began that have followed each other without a pause.
+    since: Instant,
+}
+
+impl GroupLock {
+    fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.lock) > 1
+    }
 }
 
 type GroupGuard<'a> = (RwLockReadGuard<'a, ()>, OwnedMutexGuard<()>);
@@ -28,10 +40,17 @@ impl GroupChanges {
         let all = self.all.read().await;
         let group = {
             let mut groups = self.groups.lock();
-            groups.retain(|_, lock| Arc::strong_count(lock) > 1);
-            groups.entry(id).or_default().clone()
+            groups.retain(|_, group| group.is_in_use());
+            let unused = || GroupLock { lock: Arc::default(), since: Instant::now() };
+            groups.entry(id).or_insert_with(unused).lock.clone()
         };
         (all, group.lock_owned().await)
+    }
+
+    /// For how long changes of a group have been in progress; zero if there is none.
+    pub fn duration(&self, id: GroupId) -> Duration {
+        let groups = self.groups.lock();
+        groups.get(&id).filter(|it| it.is_in_use()).map_or(Duration::ZERO, |it| it.since.elapsed())
     }
 
     /// Also waits for the additions of other groups, since each chooses its disk by the groups that exist.

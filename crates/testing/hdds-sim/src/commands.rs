@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use container_store::{Container, ContainerStore, StoreError, is_corruption};
-use datanode::dispatch::replicas::{Closing, deletion_reason};
+use datanode::dispatch::replicas::{Closing, deletion_reason, deletion_rejected};
 use datanode::dispatch::{self, read, reply};
 use datanode::heartbeat::commands::{deadline, peer};
 use datanode::pipeline::message;
@@ -139,7 +139,13 @@ impl World {
     }
 
     fn delete_container(&mut self, node: usize, command: &DeleteContainerCommandProto) {
-        let Some(container) = self.replica_for_command(node, command.container_id) else { return };
+        let Some(container) = self.replica_for_command(node, command.container_id) else {
+            let process = self.process(node);
+            if process.store.get(ContainerId(command.container_id.cast_unsigned())).is_some() {
+                process.outbox.command_done(&deletion_rejected(command));
+            }
+            return;
+        };
         let (dispatcher, reason) =
             (self.process(node).dispatcher.clone(), deletion_reason(command));
         tracing::info!(container = %container.id(), ?reason, "deleting a replica");

@@ -33,6 +33,16 @@ pub fn deletion_reason(command: &DeleteContainerCommandProto) -> ReplicaDeletion
     }
 }
 
+/// Tells SCM that a `deleteContainerCommand` met a stopped log, so that it decides again without waiting for the command's timeout.
+pub fn deletion_rejected(command: &DeleteContainerCommandProto) -> CommandStatus {
+    CommandStatus {
+        cmd_id: command.cmd_id,
+        status: command_status::Status::Failed.into(),
+        r#type: Type::DeleteContainerCommand.into(),
+        ..CommandStatus::default()
+    }
+}
+
 /// Whether this replica is the one that SCM chose to close. Another may have replaced it since.
 fn is_meant(container: &Container, command: &CloseContainerCommandProto) -> bool {
     command.origin_node_id.as_deref().is_none_or(|origin| origin == container.origin_node())

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::new_pipelines::NewPipelines;
 use super::pipeline_close;
 use super::queue::{Executor, QueuedCommand, done};
-use crate::dispatch::replicas::{Closing, deletion_reason};
+use crate::dispatch::replicas::{Closing, deletion_reason, deletion_rejected};
 use crate::layout;
 use crate::node::{Node, Services};
 use crate::replication::{ReplicationCommand, ReplicationSupervisor, Task};
@@ -290,7 +290,7 @@ async fn close_pipeline(
             }
         });
     }
-    match remove_group(node, services, id.0).await {
+    match remove_group(&services.raft, id.0).await {
         Some(Ok(())) => tracing::info!(pipeline = %id, "pipeline closed"),
         Some(Err(RaftError::GroupMismatch(_))) => {}
         Some(Err(error)) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
@@ -301,25 +301,9 @@ async fn close_pipeline(
 
 /// Removes a Raft group, or returns `None` while its removal hangs. Only the first command waits for that, since each of the pipeline's
 /// containers brings further ones.
-async fn remove_group(
-    node: &Node,
-    services: &Services,
-    group: GroupId,
-) -> Option<Result<(), RaftError>> {
-    let raft = services.raft.clone();
-    let mut removal = {
-        let mut removals = node.stalls.removals.lock();
-        removals.retain(|_, removal| !removal.is_finished());
-        if removals.contains_key(&group) {
-            return None;
-        }
-        tasks::spawn(async move { raft.remove_group(group).await })
-    };
-    let Ok(removed) = timeout(GROUP_CHANGE_WAIT_MAX, &mut removal).await else {
-        node.stalls.removals.lock().insert(group, removal.abort_handle());
-        return None;
-    };
-    removed.ok()
+async fn remove_group(raft: &MultiRaft, group: GroupId) -> Option<Result<(), RaftError>> {
+    let wait = GROUP_CHANGE_WAIT_MAX.checked_sub(raft.change_duration(group))?;
+    timeout(wait, raft.remove_group(group)).await.ok()
 }
 
 /// Closes a replica through its pipeline if that runs here. Otherwise it becomes CLOSED with
@@ -335,7 +319,7 @@ async fn close_container(
         tracing::info!(container = %id, "ignored a close command: container not found");
         return;
     };
-    if drain_stopped_log(node, services, &container).await {
+    if drain_stopped_log(services, &container).await {
         return;
     }
     let command = command.clone();
@@ -352,12 +336,12 @@ async fn close_container(
 
 /// Removes the pipeline of a replica if its log is here but does not run. Returns whether there was such a log: SCM has then
 /// decided without knowing what it holds.
-async fn drain_stopped_log(node: &Node, services: &Services, container: &Container) -> bool {
+async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
     let Ok(group) = container.origin_pipeline().parse() else { return false };
     services.dispatcher.may_need_log(container)
         && services.raft.info(group).is_none()
         && !matches!(
-            remove_group(node, services, group).await,
+            remove_group(&services.raft, group).await,
             Some(Err(RaftError::GroupMismatch(_)))
         )
 }
@@ -389,8 +373,9 @@ async fn delete_container(
         tracing::warn!(container = %id, "ignored a delete command for another replica index");
         return;
     }
-    if drain_stopped_log(node, services, &container).await {
-        return;
+    if drain_stopped_log(services, &container).await {
+        tracing::info!(container = %id, "rejected a delete command: the replica's Raft log had not been applied");
+        return node.outbox.command_done(&deletion_rejected(command));
     }
     let (held, reason) = (node.clone(), deletion_reason(command));
     on_disk(node, services, &container, move |services, container| {

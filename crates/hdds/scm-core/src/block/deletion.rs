@@ -393,12 +393,14 @@ impl Core {
     ) {
         let mut done = Vec::new();
         for status in &report.cmd_status {
-            let makes_replicas =
-                [Type::ReplicateContainerCommand, Type::ReconstructEcContainersCommand];
-            if makes_replicas.map(i32::from).contains(&status.r#type)
-                && status.status == i32::from(CommandState::Failed)
-            {
-                self.replication_failed(status.cmd_id, now);
+            if status.status == i32::from(CommandState::Failed) {
+                match Type::try_from(status.r#type) {
+                    Ok(Type::ReplicateContainerCommand | Type::ReconstructEcContainersCommand) => {
+                        self.replication_failed(status.cmd_id, now);
+                    }
+                    Ok(Type::DeleteContainerCommand) => self.deletion_rejected(status.cmd_id, now),
+                    _ => {}
+                }
             }
             if status.r#type == i32::from(Type::ReconstructEcContainersCommand)
                 && status.status != i32::from(CommandState::Pending)

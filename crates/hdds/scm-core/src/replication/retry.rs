@@ -1,5 +1,4 @@
-//! Retries of replicate commands that failed or timed out. A retry uses other datanodes where
-//! possible.
+//! Retries of commands about replicas that failed or timed out. A replication is retried with other datanodes where possible.
 
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_types::{ContainerId, DatanodeId};
@@ -13,6 +12,8 @@ use crate::{Core, Millis};
 /// The backoff after the second consecutive failed replication. It doubles with each further
 /// failure, up to the command timeout.
 const BACKOFF_MS: Millis = 5_000;
+/// The pause after a rejected deletion. The datanode reports the replica anew meanwhile.
+const DELETION_PAUSE_MS: Millis = 30_000;
 /// The maximum datanodes remembered for one container as involved in failed replications.
 const NODES_MAX: usize = 16;
 
@@ -39,6 +40,15 @@ impl Core {
             }
         }
         self.suspect(id, None);
+    }
+
+    /// Lets a delete command that its datanode has rejected time out early. A replication may be waiting for that datanode.
+    pub(crate) fn deletion_rejected(&mut self, command: i64, now: Millis) {
+        let pending = &mut self.replication.pending;
+        let Some(id) = pending.container_of(command) else { return };
+        for op in pending.end(id, |op| op.kind == Kind::Delete && op.command == command) {
+            pending.add(id, PendingOp { until: op.until.min(now + DELETION_PAUSE_MS), ..op });
+        }
     }
 
     /// Plans the replications and reconstructions again that involve a silent or stalled datanode. One that
