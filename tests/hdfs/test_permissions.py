@@ -158,20 +158,33 @@ class TestOverwrites:
         assert b"<CompleteMultipartUploadResult" in site.s3("alice", "POST", f"{path}?uploadId={upload}", copy_part())[1]
         assert site.web("alice", "GET", path, "OPEN")[1] == b"payroll and bonus"
 
-    def test_a_copy_of_an_uploaded_object_onto_itself_undoes_no_append(self, site: Site) -> None:
+    @pytest.mark.parametrize("attempt", ["first", "second"])
+    def test_a_copy_of_an_uploaded_object_onto_itself_undoes_no_append(self, site: Site, attempt: str) -> None:
         """The object has no mode, since its bucket enforces none. The append is acknowledged while the copy runs, unless the copy is fast."""
-        site.admin.run("sh", "bucket", "create", "/s3v/plain", "--layout", "FILE_SYSTEM_OPTIMIZED")
-        address = f"{HOST}:{free_ports(1)}"
-        site.serve("httpfs", address, {"ozonide.hdfs.root": "/s3v/plain", "ozonide.httpfs.http-address": address}, "plain-httpfs")
+        site.admin.run("sh", "bucket", "create", f"/s3v/{attempt}", "--layout", "FILE_SYSTEM_OPTIMIZED")
+        address, path = f"{HOST}:{free_ports(1)}", f"/{attempt}/log"
+        site.serve("httpfs", address, {"ozonide.hdfs.root": f"/s3v/{attempt}", "ozonide.httpfs.http-address": address}, f"{attempt}-httpfs")
         data = bytes(48 << 20)
-        assert sigv4.request(site.s3_address, "PUT", "/plain/log", "alice", "any", data)[0] == 200
-        headers = {"x-amz-copy-source": "/plain/log", "x-amz-checksum-algorithm": "SHA256"}
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            copy = pool.submit(sigv4.request, site.s3_address, "PUT", "/plain/log", "alice", "any", headers=headers)
-            while not copy.done() and "log" not in site.admin.run("admin", "om", "list-open-files", "--prefix", "/s3v/plain"):
+        assert sigv4.request(site.s3_address, "PUT", path, "alice", "any", data)[0] == 200
+        headers = {"x-amz-copy-source": path, "x-amz-checksum-algorithm": "SHA256"}
+
+        def await_open_key(copy: concurrent.futures.Future, other_than: set[str]) -> set[str]:
+            while not copy.done():
+                listed = site.admin.run("admin", "om", "list-open-files", "--prefix", f"/s3v/{attempt}")
+                if clients := set(re.findall(r"^(\d+)\s.*log", listed, re.MULTILINE)) - other_than:
+                    return clients
                 time.sleep(0.01)
+            return set()
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            copy = pool.submit(sigv4.request, site.s3_address, "PUT", path, "alice", "any", headers=headers)
+            first = await_open_key(copy, set())
+            if attempt == "second":
+                tags = b"<Tagging><TagSet><Tag><Key>state</Key><Value>new</Value></Tag></TagSet></Tagging>"
+                assert sigv4.request(site.s3_address, "PUT", f"{path}?tagging", "alice", "any", tags)[0] == 200
+                await_open_key(copy, first)
             assert site.web("alice", "POST", "/log", "APPEND&data=true", b"tail", address)[0] == 200
-        assert sigv4.request(site.s3_address, "GET", "/plain/log", "alice", "any", headers={"range": f"bytes={len(data) - 1}-"})[1] == b"\0tail"
+        assert sigv4.request(site.s3_address, "GET", path, "alice", "any", headers={"range": f"bytes={len(data) - 1}-"})[1] == b"\0tail"
 
     def test_javas_forced_put_keeps_the_permissions(self, site: Site, client: Client) -> None:
         client.add_ozone_jars()

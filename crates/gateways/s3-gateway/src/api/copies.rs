@@ -6,7 +6,6 @@ use std::time::{Duration, Instant, SystemTime};
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{Extensions, HeaderMap, HeaderValue};
 use om_proto::BucketLayoutProto;
-use om_proto::inode::property::PERMISSION;
 use om_proto::object::ETAG;
 use om_proto::s3::{CHECKSUM, SOURCE_GENERATION, VERSIONING};
 use ozone_client::OzoneClient;
@@ -38,6 +37,8 @@ const SHORT_COPY_BYTES_MAX: u64 = 8 << 20;
 /// still be sent as a header. SDKs time out after 30 to 60 s.
 const VERSION_ID_WAIT: Duration = Duration::from_secs(20);
 
+/// How often a copy onto itself begins if its object keeps changing. Then it fails with an error that SDKs retry.
+const ATTEMPTS_MAX: u32 = 5;
 const CHANGED_MEANWHILE: &str = "the object has changed while it was copied to itself";
 
 /// The source object of a copy.
@@ -119,11 +120,6 @@ fn check_self_copy(input: &CopyObjectInput, target: &Target) -> S3Result<()> {
     }
     let text = "copying an object to itself must change its metadata (x-amz-metadata-directive: REPLACE), storage class or encryption";
     Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text))
-}
-
-/// Whether a file system has written an object or given it a mode, so that its clients may append to it at any time.
-fn may_grow(key: &Key) -> bool {
-    key.metadata.contains_key(PERMISSION) || !key.metadata.contains_key(ETAG)
 }
 
 /// Turns the failure of a condition that the client has not set into an error after which it repeats the copy.
@@ -289,18 +285,22 @@ impl Service {
         &self,
         request: S3Request<CopyObjectInput>,
     ) -> S3Result<S3Response<CopyObjectOutput>> {
-        match self.try_copy(&request, true).await {
-            Err(error) if error.message() == Some(CHANGED_MEANWHILE) => {
-                Box::pin(self.try_copy(&request, false)).await
+        let mut attempts = 1;
+        loop {
+            match self.try_copy(&request).await {
+                Err(error)
+                    if error.message() == Some(CHANGED_MEANWHILE) && attempts < ATTEMPTS_MAX =>
+                {
+                    attempts += 1;
+                }
+                result => return result,
             }
-            result => result,
         }
     }
 
     async fn try_copy(
         &self,
         request: &S3Request<CopyObjectInput>,
-        is_first: bool,
     ) -> S3Result<S3Response<CopyObjectOutput>> {
         let (client, input) = (self.client(request)?, &request.input);
         let conditions = Conditions {
@@ -356,10 +356,9 @@ impl Service {
         let stored_size = target.new.size;
         let Target { new, tags, condition, secret, .. } = target;
         let bucket = self.bucket_of_request(request, &input.bucket).await.ok();
-        // The copy must not undo an append that begins while it runs. If only S3 clients compete for the object, the last writer wins.
+        // The copy must not undo an append that begins while it runs.
         let guards_source = replaces_source
             && condition == Condition::None
-            && (is_first || may_grow(key))
             && bucket
                 .as_ref()
                 .is_some_and(|it| it.layout == BucketLayoutProto::FileSystemOptimized);
