@@ -75,6 +75,18 @@ def test_a_disabled_user_is_no_administrator(own: S3Cluster, listed: str) -> Non
     assert not any(own.attempt(*words, HADOOP_USER_NAME="bob").returncode for words in commands)
 
 
+def test_the_user_of_a_gateway_is_not_disabled(own: S3Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    own.settings |= {"ozone.administrators": "*"}
+    restart(own, VARIABLES)
+    own.secret("s3g")
+    with monkeypatch.context() as patch:
+        patch.setenv("HADOOP_USER_NAME", "s3g")
+        address = add_gateway(own, "second", {})
+    own.wait_for("its heartbeat", lambda: address.rpartition(":")[2] in own.attempt("admin", "status", "--json").stdout)
+    assert "runs as s3g" in own.attempt("admin", "user", "disable", "s3g").stderr
+    assert request(address, "GET", "/", ADMIN["AccessKeyId"], ADMIN["SecretAccessKey"])[0] == 200
+
+
 def test_an_administrator_is_not_disabled_and_outlives_a_revoked_secret(own: S3Cluster) -> None:
     own.settings |= {"ozone.administrators": "ops"}
     restart(own, VARIABLES)

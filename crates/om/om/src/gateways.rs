@@ -6,8 +6,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_proto::recovery::Sender;
+use om_core::{OmError, rights};
+use om_proto::Status;
 use om_proto::gateways::{self, Gateway, Gateways};
 use om_proto::guards::{Listed, Query};
+use om_proto::identity::{Action, Change, UserChange};
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -18,14 +21,22 @@ const HEARTBEAT_BYTES_MAX: usize = 600;
 /// How long a gateway that is not running stays listed while another one of its kind runs. Orchestrators replace gateways under new names.
 const REPLACED_AFTER: Duration = Duration::from_hours(1);
 
-/// The gateways by [`Gateway::id`], each with the time of its last heartbeat.
-type Known = BTreeMap<(i32, String, String), (Gateway, Instant)>;
+/// The last heartbeat of a gateway.
+struct Heartbeat {
+    gateway: Gateway,
+    /// The short name of the user who sent it.
+    user: String,
+    at: Instant,
+}
+
+/// The gateways by [`Gateway::id`].
+type Known = BTreeMap<(i32, String, String), Heartbeat>;
 
 #[derive(Default)]
 pub(crate) struct GatewayRegistry(Mutex<Known>);
 
 impl GatewayRegistry {
-    fn record(&self, gateway: Gateway, now: Instant) {
+    fn record(&self, gateway: Gateway, user: &str, now: Instant) {
         let (mut known, id) = (self.0.lock(), gateway.id());
         if !known.contains_key(&id) {
             expire(&mut known, now);
@@ -33,31 +44,38 @@ impl GatewayRegistry {
                 return;
             }
         }
-        known.insert(id, (gateway, now));
+        known.insert(id, Heartbeat { gateway, user: user.to_owned(), at: now });
     }
 
     fn list(&self, now: Instant) -> Vec<Gateway> {
         let mut known = self.0.lock();
         expire(&mut known, now);
-        known.values().map(|(gateway, _)| gateway.clone()).collect()
+        known.values().map(|it| it.gateway.clone()).collect()
+    }
+
+    /// The host of a listed gateway that runs as this user.
+    fn host_of(&self, user: &str, now: Instant) -> Option<String> {
+        let mut known = self.0.lock();
+        expire(&mut known, now);
+        known.values().find(|it| it.user == user).map(|it| it.gateway.host.clone())
     }
 
     fn forget(&self, now: Instant) {
         let mut known = self.0.lock();
         expire(&mut known, now);
-        known.retain(|_, (gateway, _)| gateway.is_running());
+        known.retain(|_, it| it.gateway.is_running());
     }
 }
 
 /// Updates the silence of each gateway, and removes those that were replaced.
 fn expire(known: &mut Known, now: Instant) {
     let mut served = BTreeSet::new();
-    for (gateway, seen) in known.values_mut() {
-        gateway.silence_ms = now.duration_since(*seen).as_millis() as u64;
+    for Heartbeat { gateway, at, .. } in known.values_mut() {
+        gateway.silence_ms = now.duration_since(*at).as_millis() as u64;
         served.extend(gateway.is_running().then_some(gateway.kind));
     }
-    known.retain(|_, (gateway, seen)| {
-        !served.contains(&gateway.kind) || now.duration_since(*seen) < REPLACED_AFTER
+    known.retain(|_, Heartbeat { gateway, at, .. }| {
+        !served.contains(&gateway.kind) || now.duration_since(*at) < REPLACED_AFTER
     });
 }
 
@@ -93,12 +111,30 @@ impl Service {
             let gateway = gateway.filter(|it| !it.address.contains(char::is_control));
             let gateway = gateway.ok_or_else(|| RpcError::io("malformed gateway heartbeat"))?;
             self.guards.note(&gateway, self.tables.agreed().level).await;
-            self.gateways.record(gateway, Instant::now());
+            self.gateways.record(gateway, &context.user, Instant::now());
             response.members = self.membership.voters();
             cluster_clock::machine_id().clone_into(&mut response.machine);
             sender.epoch = self.history.epoch().ok();
         }
         Ok([response.encode_to_vec(), sender.encode_to_vec()].concat().into())
+    }
+
+    /// Rejects disabling a user as whom a gateway runs. It would end their role as administrator, even one by `*`, and so stop the gateway.
+    pub(crate) fn check_no_gateway_is_disabled(&self, change: &Change) -> Result<(), OmError> {
+        let Some(Action::UpdateUser(UserChange { name, is_disabled: Some(true), .. })) =
+            &change.action
+        else {
+            return Ok(());
+        };
+        let rules = self.settings.current_rules();
+        let user = rights::short_name(rules, name);
+        match self.gateways.host_of(&user, Instant::now()) {
+            Some(host) if rules.is_s3_admin(&self.access.caller(&user)) => Err(OmError::new(
+                Status::InvalidRequest,
+                format!("The gateway on {host} runs as {user}, who therefore cannot be disabled"),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Whether the caller may send a heartbeat, or have gateways forgotten. In a secure cluster, an ordinary user must not raise or silence
@@ -127,10 +163,10 @@ mod tests {
         let gateway = |kind, host: &str| Gateway::new(kind, host.to_owned(), ([0; 4], 1).into());
         let later = start + REPLACED_AFTER;
         let hosts = || registry.list(later).into_iter().map(|it| it.host).collect::<Vec<_>>();
-        registry.record(gateway(Kind::S3, "old"), start);
-        registry.record(gateway(Kind::Nbd, "only"), start);
+        registry.record(gateway(Kind::S3, "old"), "ozone", start);
+        registry.record(gateway(Kind::Nbd, "only"), "ozone", start);
         assert_eq!(hosts(), ["old", "only"]);
-        registry.record(gateway(Kind::S3, "new"), later);
+        registry.record(gateway(Kind::S3, "new"), "ozone", later);
         assert_eq!(hosts(), ["new", "only"]);
         registry.forget(later);
         assert_eq!(hosts(), ["new"]);

@@ -186,6 +186,9 @@ impl Service {
             return Ok((Prepared::default(), None));
         }
         let prepared = self.preparer.prepare(Origin::Client(context), operation, request).await?;
+        if let Some(Extended::ChangeIdentity(change)) = operation.extended() {
+            self.check_no_gateway_is_disabled(change)?;
+        }
         let trim = match (*kind, operation.extended(), self.replacer.get()) {
             (WriteKind::Edit, Some(Extended::ChangeInode(change)), Some(replacer)) => {
                 Box::pin(replacer.make_way(change)).await?

@@ -47,7 +47,7 @@ use guards::{Guard, guard};
 pub(crate) use modes::{ModeCheck, denied};
 use needs::{Need, needs, on_volume};
 pub use ranger::{Ranger, RangerPlugin};
-pub use users::UserNames;
+pub use users::{UserNames, short_name};
 
 /// Rights, in the order of their bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

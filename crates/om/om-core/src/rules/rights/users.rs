@@ -24,7 +24,7 @@ pub trait UserNames: std::fmt::Debug + Send + Sync {
 }
 
 /// The short name of the user that a name stands for.
-pub(crate) fn short_name(rules: &Rules, name: &str) -> String {
+pub fn short_name(rules: &Rules, name: &str) -> String {
     rules.names.as_ref().map_or_else(|| name.to_owned(), |names| names.short(name))
 }
 
