@@ -51,12 +51,12 @@ pub async fn finalize_in_pipeline(
     let request = ratis_message(&commands.finalize_block(), &[]);
     // Java leaders and those of earlier releases reject the command while they still acknowledge writes that they have admitted.
     let closing = format!("Container {} in CLOSING state", location.block.container.0);
-    let mut cause = String::new();
+    let mut is_closing = false;
     let writing = async {
         loop {
             match datanodes.raft_group(pipeline).write(request.clone()).await {
                 Err(error) if error.to_string().contains(&closing) => {
-                    cause = format!(": {closing}; retry once SCM has closed it");
+                    is_closing = true;
                     tokio::time::sleep(TICK).await
                 }
                 reply => return reply,
@@ -65,7 +65,12 @@ pub async fn finalize_in_pipeline(
     };
     let limit = datanodes.settings().stall_timeout;
     let reply = tokio::time::timeout(limit, writing).await;
-    let reply = reply.map_err(|_| failed(format!("timed out after {limit:?}{cause}")))?;
+    let reply = reply.map_err(|_elapsed| match is_closing {
+        true => {
+            failed(format!("timed out after {limit:?}: {closing}; retry once SCM has closed it"))
+        }
+        false => failed(format!("timed out after {limit:?}")),
+    })?;
     // Nothing was written to the container yet. Java leaders and those of earlier releases answer that without a result code.
     let absent = format!("ContainerID {} does not exist", location.block.container.0);
     let reply = match reply {
