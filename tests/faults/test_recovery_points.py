@@ -229,13 +229,13 @@ def test_states_that_a_rebuilt_scm_has_forgotten_do_not_expire_without_consent(c
     cluster.verify(keys)
 
 
-def test_a_rebuild_of_scm_says_how_to_keep_the_protected_backups_whole(clusters: Clusters) -> None:
+def test_a_new_backup_after_a_rebuild_of_scm_keeps_the_protected_backups_whole(clusters: Clusters) -> None:
     cluster = restorable(clusters)
     keys = {name: cluster.put(name, 100_000) for name in ("before", "after")}
     backup = cluster.back_up("backup", "--protect", "7d")
     cluster.delete("before")
     time.sleep(130)
-    assert "ozone admin backup NEW_DIR --protect DURATION" in rebuild_scm(cluster)
+    assert "SCM has forgotten the protections" in rebuild_scm(cluster)
     cluster.back_up("new", "--protect", "7d")
     cluster.release()
     cluster.delete("after")
@@ -343,13 +343,13 @@ def test_without_an_archive_a_protected_backup_stays_whole_when_a_new_om_leads_a
     cluster.verify(keys)
 
 
-def test_without_an_archive_the_release_after_a_rebuild_of_scm_warns_of_protections_that_the_om_has_missed(clusters: Clusters) -> None:
+def test_without_an_archive_or_a_protection_the_release_after_a_rebuild_of_scm_keeps_nothing(clusters: Clusters) -> None:
     cluster = restorable(clusters, settings=NO_ARCHIVE)
     cluster.put("key", 1_000)
     rebuild_scm(cluster, has_archive=False)
     cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
     released = cluster.admin.attempt("admin", "recovery", "release")
-    assert not released.returncode and "gives up the data of the protected backups" in released.stderr, released
+    assert not released.returncode and not protected_until(cluster), released
 
 
 def test_forgetting_the_newest_backup_needs_consent(clusters: Clusters) -> None:

@@ -86,17 +86,24 @@ def test_a_member_of_a_running_service_is_told_to_join_instead_of_taking_a_backu
     cluster.verify()
 
 
-def test_a_former_follower_remembers_the_protected_backups_for_a_rebuilt_scm(clusters):
-    """The cluster has no archive, and the OM that has led during the backup is down."""
+@pytest.mark.parametrize("misses_backup", [False, True])
+def test_a_former_follower_keeps_the_protected_backups_whole_for_a_rebuilt_scm(clusters, misses_backup):
+    """The cluster has no archive. SCM is lost right after the backup, together with the OM that has led."""
     cluster = deployed(clusters, NO_ARCHIVE).start_with_objects(secure=True)
-    promised = re.search(r"kept until (.* UTC)", cluster.admin.run("admin", "backup", cluster.root / "backup", "--protect", "30d"))[1]
+    # By then, each OM has recorded that there is no protection.
     time.sleep(70)
-    cluster.down(cluster.leader("ozoneManagers"))
+    leader = cluster.leader("ozoneManagers")
+    successor = next(name for name in cluster.oms if name != leader)
+    cluster.down(*[successor] * misses_backup)
+    promised = re.search(r"kept until (.* UTC)", cluster.admin.run("admin", "backup", cluster.root / "backup", "--protect", "30d"))[1]
+    cluster.crash(leader)
     cluster.wipe(*cluster.scms)
+    cluster.up(*[successor] * misses_backup)
     cluster.on("om1", "repair", "restore", "--scm")
     cluster.up("scm1")
     cluster.restart(*cluster.datanodes, *(name for name in cluster.oms if name in cluster.processes))
-    cluster.leader("ozoneManagers")
+    if cluster.leader("ozoneManagers") != successor:
+        cluster.admin.run("admin", "om", "transfer", "-n", successor)
     cluster.admin.run("admin", "safemode", "wait", "--timeout", 300)
     cluster.admin.run("admin", "recovery", "release")
     assert f"loss of SCM, until {promised}" in cluster.admin.run("admin", "recovery", "status")

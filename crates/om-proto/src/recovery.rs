@@ -4,10 +4,14 @@
 use bytes::Bytes;
 use prost::Message;
 
-pub use crate::schemas::epoch::{EpochNotice, EpochRequest, EpochResponse, JobStep};
+pub use crate::schemas::epoch::{
+    EpochNotice, EpochRequest, EpochResponse, JobStep, ProtectionRecord,
+};
 
 /// The RPC method of `OMAdminProtocol` that queries the epoch and releases the hold.
 pub const METHOD: &str = "getEpoch";
+/// The RPC method of `OMAdminProtocol` with which any member updates its [`ProtectionRecord`], and returns it.
+pub const RECORD_METHOD: &str = "recordProtections";
 
 impl JobStep {
     /// A step of a job that has this epoch, or none yet.

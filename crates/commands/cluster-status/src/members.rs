@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use cluster_clock::ACCEPT_METHOD;
 use futures_util::future::{join, join_all, join3, try_join};
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hdds_client::addresses::{self, HostPort, HttpAddressKeys, OM_HTTP, SCM_HTTP, ScmPort};
@@ -10,18 +11,20 @@ use hdds_proto::container::{self, ScmContainerLocationRequest};
 use hdds_proto::hdds::GetScmInfoRequestProto;
 use om_proto::extended::{self, Extended};
 use om_proto::gateways::{self, Gateway, Gateways};
+use om_proto::recovery::{ProtectionRecord, RECORD_METHOD};
 use om_proto::usage::{self, ContainerQuery};
 use om_proto::{OmRequest, OmResponse, ServiceListRequest};
 use ozone_config::Configuration;
 use ozone_http::health::{Condition, Readiness};
 use ozone_http::{PageClient, Policy};
 use prost::Message;
+use prost::bytes::Bytes;
 use serde::Serialize;
 
 use crate::findings::Findings;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
+const OWN_METHOD_TIMEOUT: Duration = Duration::from_secs(10);
 const OM_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
 const OM_ADMIN_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
 const CLIENT_VERSION: u32 = 3;
@@ -232,21 +235,42 @@ impl<'a> Prober<'a> {
         let oms = oms.into_iter().map(|om| (om, OM_ADMIN_PROTOCOL));
         let scms = scms.into_iter().map(|scm| (scm, hdds_client::scm::location::PROTOCOL));
         let calls = oms.chain(scms).map(|(member, protocol)| async move {
-            let outcome = self.accept_clock(&member, protocol).await;
-            (member, outcome)
+            // A member that lacks the method always follows its clock.
+            let outcome = self.call_own_method(&member, protocol, ACCEPT_METHOD).await;
+            (member, outcome.map(drop))
         });
         Ok(join_all(calls).await)
     }
 
-    async fn accept_clock(&self, member: &Member, protocol: &'static str) -> anyhow::Result<()> {
+    /// Has each Ozone Manager record when the last protection of a backup expires, and returns their records. That of a member
+    /// which lacks the method is `None`.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub async fn record_protections(
+        &self,
+        om_service: Option<&str>,
+    ) -> anyhow::Result<Vec<anyhow::Result<Option<ProtectionRecord>>>> {
+        let record = async |om: Member| -> anyhow::Result<_> {
+            let response = self.call_own_method(&om, OM_ADMIN_PROTOCOL, RECORD_METHOD).await?;
+            Ok(response.map(ProtectionRecord::decode).transpose()?)
+        };
+        Ok(join_all(self.ozone_managers(om_service).await?.into_iter().map(record)).await)
+    }
+
+    /// Calls a method without a request. Returns `None` if the member lacks it, as Java Ozone and earlier releases do.
+    async fn call_own_method(
+        &self,
+        member: &Member,
+        protocol: &'static str,
+        method: &'static str,
+    ) -> anyhow::Result<Option<Bytes>> {
         let (address, id) = (member.rpc.resolve().await?, self.rpc.next_call());
-        let call =
-            self.rpc.call(address, protocol, cluster_clock::ACCEPT_METHOD, id, Vec::new().into());
-        match tokio::time::timeout(ACCEPT_TIMEOUT, call).await.context("timed out")? {
-            Ok(_) => Ok(()),
-            // Java Ozone and earlier releases always follow their clocks.
+        let call = self.rpc.call(address, protocol, method, id, Bytes::new());
+        match tokio::time::timeout(OWN_METHOD_TIMEOUT, call).await.context("timed out")? {
+            Ok(response) => Ok(Some(response)),
             Err(CallError::Remote { class, .. }) if class.ends_with("RpcNoSuchMethodException") => {
-                Ok(())
+                Ok(None)
             }
             Err(CallError::Remote { message, .. }) => bail!(message),
             Err(error) => Err(error.into()),

@@ -14,14 +14,13 @@ use indicatif::HumanBytes;
 use om_proto::fsck::Referrer;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
+use ozone_cli::output::stderr_line;
 use ozone_client::{OzoneClient, user};
 use ozone_config::{Configuration, Unit};
 use ozone_http::PageClient;
 
 use super::fsck::{Bar, Target, conclude, failure};
-use super::recovery::{self, PROTECTION_MAX};
-
-const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+use super::recovery::{self, PROTECTION_MAX, Records};
 
 /// `ozone admin backup`.
 #[derive(Args, Debug)]
@@ -119,11 +118,16 @@ async fn take(
     let end = Command::EndBackup(EndBackup { service, protection, backup });
     let ended = recovery::require(scm, Some(end)).await;
     let (taken, protections) = (taken?, ended?.state.protections);
-    if protection.is_some() {
-        // This request makes the leading OM record the protection at once. Otherwise it does so within seconds.
-        drop(tokio::time::timeout(RECORD_TIMEOUT, fsck::epoch(om.om(), false)).await);
+    let protection = protections.into_iter().find(|it| Some(it.id) == protection);
+    if let Some(Protection { until_ms, .. }) = protection {
+        let records = Records::collect(conf, &args.target).await?;
+        if records.are_supported && !records.majority_has(until_ms) {
+            stderr_line!(
+                "Most Ozone Managers have failed to record the protection, and retry each minute. Until then, it may be lost with SCM"
+            );
+        }
     }
-    Ok((taken, protections.into_iter().find(|it| Some(it.id) == protection)))
+    Ok((taken, protection))
 }
 
 pub(super) fn test(session: &Session, directory: &Path, target: &Target) -> Result<(), Failure> {

@@ -3,6 +3,7 @@
 mod consent;
 mod expire;
 mod hold;
+mod records;
 mod status;
 
 use std::time::Duration;
@@ -17,6 +18,7 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 
 pub(super) use consent::Consent;
+pub(super) use records::Records;
 
 use super::fsck::{Target, failure};
 
@@ -137,7 +139,14 @@ fn points(
 }
 
 fn checked(response: archive::Response) -> Result<archive::Response, Failure> {
-    response.error.clone().map_or(Ok(response), |error| Err(failure(FsckError::Scan(error))))
+    match &response.error {
+        None => Ok(response),
+        // This is the decoder's error for an action that it does not know.
+        Some(error) if error.starts_with("unknown enumeration value") => Err(Failure::new(
+            "the leading Ozone Manager runs an earlier release, which cannot list the states of its archive",
+        )),
+        Some(error) => Err(failure(FsckError::Scan(error.clone()))),
+    }
 }
 
 /// As [`points`], but returns the response even if the Ozone Manager has failed to list the archive.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cluster_clock::ACCEPT_METHOD as ACCEPT_CLOCK;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use om_proto::feature_level::{LOWER_METHOD as LOWER_LEVEL, LowerRequest, LowerResponse};
-use om_proto::recovery::{self, EpochRequest, EpochResponse};
+use om_proto::recovery::{self, EpochRequest, EpochResponse, ProtectionRecord};
 use om_proto::{
     CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse,
     archive, fsck,
@@ -31,6 +31,8 @@ pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServ
 /// Name of the protocol that changes settings of a running server.
 pub const RECONFIGURE: &str = ozone_reconfig::PROTOCOL;
 
+const BACK_UP: &str = "back up or recover the cluster";
+
 /// The RPC handler for the administrative protocol, [`ADMIN`].
 pub(crate) struct OmAdminProtocol {
     pub membership: Arc<Membership>,
@@ -50,7 +52,7 @@ impl OmAdminProtocol {
         let Context { raft, history, settings, .. } = &self.context;
         // A backup asks for the epoch, and needs an administrator only in a secure cluster.
         if request.releases || self.access.secured.is_some() {
-            self.access.check_admin(call, "back up or recover the cluster").map_err(denied)?;
+            self.access.check_admin(call, BACK_UP).map_err(denied)?;
         }
         raft.check_leader()?;
         let failed = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
@@ -82,6 +84,7 @@ impl Protocol for OmAdminProtocol {
             "triggerSnapshotDefrag",
             fsck::METHOD,
             recovery::METHOD,
+            recovery::RECORD_METHOD,
             archive::METHOD,
             ACCEPT_CLOCK,
             LOWER_LEVEL,
@@ -90,9 +93,12 @@ impl Protocol for OmAdminProtocol {
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
         match method {
-            fsck::METHOD | recovery::METHOD | archive::METHOD | ACCEPT_CLOCK | LOWER_LEVEL => {
-                Placement::Task
-            }
+            fsck::METHOD
+            | recovery::METHOD
+            | recovery::RECORD_METHOD
+            | archive::METHOD
+            | ACCEPT_CLOCK
+            | LOWER_LEVEL => Placement::Task,
             _ => Placement::Connection,
         }
     }
@@ -118,6 +124,14 @@ impl Protocol for OmAdminProtocol {
             }
             fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
             recovery::METHOD => encode(&self.epoch(&context, parse(request)?).await?),
+            recovery::RECORD_METHOD => {
+                if self.access.secured.is_some() {
+                    self.access.check_admin(&context, BACK_UP).map_err(denied)?;
+                }
+                let history = &self.context.history;
+                history.update_protections().await;
+                encode(&ProtectionRecord { until_ms: history.protections.saved_until_ms().await })
+            }
             archive::METHOD => {
                 self.access.check_known_admin(&context, "manage the archive").map_err(denied)?;
                 self.context.raft.check_leader()?;

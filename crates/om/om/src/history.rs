@@ -314,20 +314,28 @@ impl History {
         stop.run_until_cancelled(join(watching, self.follow_protections(&raft))).await;
     }
 
-    /// Keeps the record of the protections current while this OM does not lead, since it may lead at the release after a loss of SCM.
+    /// Keeps the record of the protections current while this OM does not lead, since the release after a loss of SCM asks all members.
     async fn follow_protections(&self, raft: &RaftHandle) {
         loop {
             aligned_timers::tick(FOLLOWER_INTERVAL).await;
-            if self.is_read_only || raft.check_leader().is_ok() {
-                continue;
-            }
-            // An empty description changes nothing, and unlike a query it needs no administrator and no scan of the deletion queue.
-            let sent = self.send(Command::Describe(Describe::default()));
-            match tokio::time::timeout(ANNOUNCE_TIMEOUT, sent).await {
-                Ok(Ok(Some(response))) => self.protections.update(&response.state).await,
-                Ok(Ok(None)) => aligned_timers::tick(UNSUPPORTED_INTERVAL).await,
-                _ => {}
+            if raft.check_leader().is_err() && !self.update_protections().await {
+                aligned_timers::tick(UNSUPPORTED_INTERVAL).await;
             }
         }
+    }
+
+    /// Updates the record of the protections, if SCM responds. Returns false if SCM lacks the method.
+    pub async fn update_protections(&self) -> bool {
+        if self.is_read_only {
+            return true;
+        }
+        // An empty description changes nothing, and unlike a query it needs no administrator and no scan of the deletion queue.
+        let sent = self.send(Command::Describe(Describe::default()));
+        match tokio::time::timeout(ANNOUNCE_TIMEOUT, sent).await {
+            Ok(Ok(Some(response))) => self.protections.update(&response.state).await,
+            Ok(Ok(None)) => return false,
+            _ => {}
+        }
+        true
     }
 }

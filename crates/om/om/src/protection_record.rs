@@ -56,6 +56,12 @@ impl ProtectionRecord {
         self.known.lock().map(|it| it.until_ms)
     }
 
+    /// As [`Self::until_ms`], but `None` unless the file has the same. It waits for a write that is in progress.
+    pub async fn saved_until_ms(&self) -> Option<u64> {
+        let saved = *self.saved.lock().await;
+        saved.filter(|_| saved == *self.known.lock()).map(|it| it.until_ms)
+    }
+
     /// Updates the record from a response of SCM. The next call repeats a failed write.
     pub async fn update(&self, state: &State) {
         let has_changed = {

@@ -10,7 +10,7 @@ use ozone_cli::failure::Failure;
 
 use super::status::summary;
 use super::{
-    Consent, OM_TIMEOUT, PROTECTION_MAX, ask_current_scm, checked, points, send, time,
+    Consent, OM_TIMEOUT, PROTECTION_MAX, Records, ask_current_scm, checked, points, send, time,
     unchecked_points,
 };
 use crate::fsck::{Target, failure};
@@ -18,8 +18,6 @@ use crate::fsck::{Target, failure};
 /// How long a release waits for the comparison with the archive. The Ozone Manager may still be starting.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(120);
 const SAFE_MODE_INTERVAL: Duration = Duration::from_secs(1);
-const FORGOTTEN_PROTECTIONS: &str = "This gives up the data of the protected backups that SCM has forgotten, if there are any. \
-    Before the release, `ozone admin backup NEW_DIR --protect DURATION` keeps them all whole";
 
 pub(super) fn begin(session: &Session, target: &Target) -> Result<(), Failure> {
     ask_current_scm(session, target, Command::Hold(RequestHold {}))?;
@@ -38,7 +36,9 @@ pub(super) fn release(
         Some(held) if held.state.holds.iter().any(Hold::is_for_lost_history) => {
             await_end_of_safe_mode(session, target)?;
             let points = unchecked_points(session, target, COMPARISON_TIMEOUT);
-            let (protected_until_ms, note) = forgotten_protections(held.now_ms, &points);
+            let conf = target.connect(session, None)?.2;
+            let records = session.block_on(async { Ok(Records::collect(&conf, target).await?) })?;
+            let (protected_until_ms, note) = forgotten_protections(held.now_ms, &records, &points);
             let (keep, mut notes) = consequences(held, points.and_then(checked));
             notes.extend(note);
             (Keep { protected_until_ms, ..keep }, notes)
@@ -78,35 +78,36 @@ fn await_end_of_safe_mode(session: &Session, target: &Target) -> Result<(), Fail
 }
 
 /// Returns until when an SCM that has lost its history must keep all present data for the protected backups, and a note for the
-/// operator. The Ozone Manager knows from its own record or from the archive when the last protection expires.
+/// operator. The archive, or the records of a majority of the Ozone Managers, tell when the last protection expires.
 fn forgotten_protections(
     now_ms: u64,
+    records: &Records,
     points: &Result<archive::Response, Failure>,
 ) -> (u64, Option<String>) {
-    let cause = match points {
-        Ok(archive::Response { protected_until_ms: Some(until_ms), .. }) if *until_ms > now_ms => {
-            let note = format!(
-                "To keep the protected backups whole, all data that exists now stays until {}",
-                time(*until_ms)
-            );
-            return (*until_ms, Some(note));
-        }
-        // Without an archive, nothing confirms the record of an OM that was down during a backup.
-        Ok(archive::Response { protected_until_ms: Some(_), is_enabled: false, .. }) => {
-            return (0, Some(FORGOTTEN_PROTECTIONS.to_owned()));
-        }
-        Ok(archive::Response { protected_until_ms: Some(_), .. }) => return (0, None),
-        Ok(archive::Response { is_enabled: false, .. }) => {
-            "there is no archive, and the leading Ozone Manager has no record of its own".to_owned()
-        }
-        Ok(archive::Response { error: Some(error), .. }) => error.clone(),
-        Ok(_) => "the running datanodes have none of its blocks".to_owned(),
-        Err(error) => error.to_string(),
+    let of_leader = points.as_ref().ok().and_then(|it| it.protected_until_ms);
+    let failure = match points {
+        _ if records.majority_has(0) => None,
+        Ok(archive::Response { is_enabled: false, .. }) => Some("there is no archive".to_owned()),
+        Ok(archive::Response { error: Some(error), .. }) => Some(error.clone()),
+        Ok(_) if of_leader.is_some() => None,
+        Ok(_) => Some("the running datanodes have no block of the archive".to_owned()),
+        Err(error) => Some(error.to_string()),
+    };
+    let Some(cause) = failure else {
+        let until_ms = of_leader.max(records.latest_ms()).filter(|until_ms| *until_ms > now_ms);
+        let note = |until_ms| {
+            let until = time(until_ms);
+            format!(
+                "To keep the protected backups whole, all data that exists now stays until {until}"
+            )
+        };
+        return (until_ms.unwrap_or(0), until_ms.map(note));
     };
     // The new protection replaces the archive's record, so it must outlast any that a backup can have.
     let until_ms = now_ms.saturating_add(PROTECTION_MAX.as_secs() * 1_000);
     let note = format!(
-        "Failed to find out how long the backups are protected: {cause}. All data that exists now stays for 100 years. \
+        "Failed to find out how long the backups are protected: most Ozone Managers have no record of it, and {cause}. \
+         All data that exists now stays for 100 years. \
          Once the earlier backups are no longer needed, free it with `ozone admin recovery expire --before TIME --backups` and a time after this release"
     );
     (until_ms, Some(note))

@@ -8,9 +8,8 @@ use super::service::Service;
 
 /// The timeout to advise for `safemode wait`. Datanodes need one heartbeat each to register, report and create pipelines, which exceeds the default.
 const SAFE_MODE_WAIT_SECONDS: u32 = 300;
-/// The advice works because a protection covers every block that exists when its backup ends, which includes the blocks of all earlier backups.
-const FORGOTTEN_PROTECTIONS: &str = "Warning: SCM has forgotten the protections of the backups that its state lacks. The release takes them from the Ozone Manager or the archive. \
-    Without an archive, a backup of which the Ozone Manager has not learned may lose its data; to keep it whole, first run `ozone admin backup NEW_DIR --protect DURATION`.";
+const FORGOTTEN_PROTECTIONS: &str = "Warning: SCM has forgotten the protections of the backups that its state lacks. \
+    The release takes them from the Ozone Managers or the archive.";
 
 /// What has become of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
