@@ -18,7 +18,7 @@ from tests.simulation.load import Load
 from tests.simulation.oracle.latency import RECOVERY_SECONDS, UNDISTURBED_SECONDS_MAX, Disturbance, Kind, Latency, Limit
 from tests.simulation.outcomes import Failed, Inapplicable, Violation
 from tests.simulation.plan import Plan
-from tests.simulation.site import Site
+from tests.simulation.site import Site, kind
 
 F = TypeVar("F", bound=Feature)
 # What a datanode logs once it has reached SCM, how often its log is read for that, and for how long.
@@ -57,6 +57,11 @@ class Run:
     def feature(self, kind: type[F]) -> F:
         """The run's instance of a feature. The caller must list that feature in its `NEEDS`."""
         return cast(F, self.features[kind.NAME])
+
+    def has_twin(self, gateway: str, down: Collection[str] = ()) -> bool:
+        """Whether another gateway of its kind serves, apart from those that are `down`. For `status`, its failure then is no outage."""
+        others = [name for name in self.site.gateways if name != gateway and name not in down]
+        return kind(gateway) in map(kind, others) or (kind(gateway) == "s3g" and "embedded-s3" in self.features)
 
     def report(self, violation: Violation) -> None:
         """Ends the run with a violation, unless the violation is a known case."""

@@ -11,7 +11,6 @@ from tests.simulation.fault import Fault, duration
 from tests.simulation.layouts import Layout
 from tests.simulation.oracle.latency import OUTAGE, Disturbance
 from tests.simulation.outcomes import Inapplicable
-from tests.simulation.site import kind
 
 # Together the failovers outlast each timer of a leader, while one interval between them is shorter than most of those timers.
 FAILOVERS, FAILOVER_INTERVAL_SECONDS = 3, 120
@@ -39,10 +38,7 @@ class Crashes(Fault):
         name = self.choose_daemon(choice)
         with self.hitting("stop", [name]):
             self.site.down(name)
-            # For `status`, a gateway that was stopped is a problem only if it was the last of its kind.
-            has_twin = name in self.site.gateways and any(kind(it) == kind(name) for it in self.site.gateways if it != name)
-            has_twin |= kind(name) == "s3g" and "embedded-s3" in self.run.features
-            self.hold([] if has_twin else [name], duration(choice))
+            self.hold([] if self.run.has_twin(name) else [name], duration(choice))
             self.start_again([name], choice)
 
 

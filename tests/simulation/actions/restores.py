@@ -30,15 +30,15 @@ FOLLOWER_LAG_SECONDS = 0.1
 LOST_REPLIES_SECONDS = 23
 # A deleted key passes the services of the OM, SCM and the datanodes.
 FREEING_SECONDS = 200
+# A new leader ends the reservations of blocks after its first interval of 60 s.
+CLEANUP_SECONDS = 70
 # So many clients send a write to a leader that has just lost its followers.
 CROWD = 40
 # Repairs within 500 s count as simultaneous, so the former members would not give way. The rest is for the steps after a repair.
 SIMULTANEOUS_SECONDS = 600
 SERVICES = (["om"], ["om"], ["scm"], ["scm", "om"])
-# The OM learns of a protection within 5 s. The rest is for the faults during which SCM is lost.
+# The archive learns of a protection within 5 s. The rest is for the faults during which SCM is lost.
 PROTECTION_RECORDED_SECONDS = 60
-# A follower, which may lead at the release, learns of it this much later.
-FOLLOWER_LAG_SECONDS = 60
 NEWER_STATE = "to give up its later changes, add --force"
 GIVING_WAY = ("its state is from before a restore or rebuild", "was replaced by a restore or recovery")
 
@@ -102,7 +102,7 @@ class Restores(Procedure):
     def forget_protections(self, after: float, is_archived: bool, lost: list[str]) -> None:
         """The archive, and OMs that survive, have those that the OMs had learned of. Earlier releases do not record them."""
         if self.has_one_command and (is_archived or kind(lost[-1]) != "om"):
-            after = max(after, time.monotonic() - PROTECTION_RECORDED_SECONDS - FOLLOWER_LAG_SECONDS * (not is_archived))
+            after = max(after, time.monotonic() - PROTECTION_RECORDED_SECONDS)
         for backup in self.backups:
             backup.is_protected &= backup.began <= after
 
@@ -361,6 +361,8 @@ class Restores(Procedure):
         if self.restored or WINDOW in self.site.settings:
             self.reconfigure({OPEN_KEY_AGE: "10s", WINDOW: "0s"})
             self.admin("recovery", "unprotect", "--all")
+            # The blocks that a restored state has reserved count as referenced until the OM's next cleanup, and may hold lost keys.
+            time.sleep(CLEANUP_SECONDS)
             self.until("all blocks are referenced", lambda: (it := self.site.fsck("--reclaim"))["complete"] and not it["unreferencedBlocks"], 600)
             self.reconfigure({OPEN_KEY_AGE: "7d"})
         self.witnesses.check("at the end", self.witnesses.state)

@@ -16,7 +16,7 @@ from tests.simulation.oracle.closing import STAYS_OPEN, Closings
 from tests.simulation.oracle.history import History, Write
 from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX, Disturbance
 from tests.simulation.outcomes import Failed, Violation
-from tests.simulation.site import kind
+from tests.simulation.site import GATEWAY_DIGIT, kind
 
 VOLUME = "/truth"
 # The time between two reports while a write waits, during a disturbance, and otherwise.
@@ -49,8 +49,9 @@ class Truth(Feature):
         return min((write.began for write in writes if write.began > acknowledged), default=math.inf)
 
     def is_observable(self, disturbance: Disturbance) -> bool:
-        """The traffic uses only the separate S3 gateway. `status` rightly reports no outage for its failure while the embedded gateways serve."""
-        return disturbance.is_observable and not ("embedded-s3" in self.run.features and "s3g" in map(kind, disturbance.daemons))
+        """The traffic uses only the first S3 gateway. `status` rightly reports no outage for its failure while another one serves."""
+        gateway, daemons = f"s3g{GATEWAY_DIGIT}", disturbance.daemons
+        return disturbance.is_observable and not (gateway in daemons and self.run.has_twin(gateway, daemons))
 
     def watch(self, _: random.Random) -> None:
         now = time.monotonic()
