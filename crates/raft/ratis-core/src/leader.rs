@@ -567,8 +567,12 @@ impl Core {
     fn rejected(&mut self, from: &PeerId, their_term: u64) {
         let caught_up = self.peer(from).is_some_and(|peer| peer.caught_up);
         if caught_up && their_term > self.hard.term {
+            // The chosen successor has the whole log, and a rival would only cost it the election.
+            let is_successor = self.leading().is_some_and(|leading| leading.hands_over_to(from));
             self.become_follower(their_term, None);
-            self.hurry_after_deposition();
+            if !is_successor {
+                self.hurry_after_deposition();
+            }
         }
     }
 

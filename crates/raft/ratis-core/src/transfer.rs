@@ -80,6 +80,10 @@ impl Leading {
         self.transfer.as_ref().is_some_and(|it| !matches!(it.phase, Phase::CatchUp(_)))
     }
 
+    pub(crate) fn hands_over_to(&self, id: &PeerId) -> bool {
+        self.is_handing_over() && self.transfer.as_ref().is_some_and(|it| it.to == *id)
+    }
+
     /// Whether the follower is a transfer's target that still needs a heartbeat to show that it is
     /// up.
     pub(crate) fn must_probe(&self, id: &PeerId, peer: &Progress) -> bool {

@@ -3,7 +3,7 @@
 use ratis_proto::common::ReplicationLevel;
 
 use super::world::{World, node_of, trace};
-use crate::{Outcome, PeerId};
+use crate::{Core, Outcome, PeerId};
 
 /// Virtual milliseconds for late messages to arrive, and for a leader to yield to a higher priority.
 const SETTLE_MS: u64 = 1_500;
@@ -26,6 +26,10 @@ impl World {
 
     /// A `watch` for all members completes, and so does a transfer to any voter that may lead.
     pub(crate) fn check_idle_group(&mut self) -> Result<(), String> {
+        // A change that is still in progress may remove the leader at any moment, so the group is not idle.
+        if self.nodes.iter().filter_map(|node| node.core.as_ref()).any(Core::is_changing) {
+            return Ok(());
+        }
         self.lose_the_last_acks()?;
         self.run_until(self.now + SETTLE_MS)?;
         self.check_recovered()?;
@@ -34,10 +38,6 @@ impl World {
         let (conf, watched) = (core.conf(), core.level(ReplicationLevel::All));
         if watched != core.commit {
             return Err(format!("idle group: a watch stays at {watched:?} of {:?}", core.commit));
-        }
-        // A member that is being added can stay behind until that change times out.
-        if core.is_changing() {
-            return Ok(());
         }
         let highest = conf.voters.iter().map(|id| conf.priority(id)).max().flatten();
         let may_lead = |id: &&PeerId| conf.priority(id) == highest && node_of(id) != leader;

@@ -183,6 +183,26 @@ fn writes_resume_at_once_if_the_target_stops_during_the_hand_over() {
 }
 
 #[test]
+fn a_leader_that_learns_of_the_election_of_its_successor_does_not_run_against_it() {
+    let mut a = leader();
+    a.start_transfer();
+    a.takes("b");
+    assert!(a.asks_b_to_campaign());
+    a.wait(50);
+    let call_id = a.appends_to("b").remove(0).0.server_request.unwrap().call_id;
+    let reply = AppendEntriesReplyProto {
+        server_reply: Some(RaftRpcReplyProto { call_id, ..RaftRpcReplyProto::default() }),
+        term: 2,
+        result: AppendResult::NotLeader.into(),
+        ..AppendEntriesReplyProto::default()
+    };
+    a.act(|core, now| core.append_reply(now, &PeerId::from("b"), &reply));
+    assert_eq!(a.core.leadership().term, 2);
+    a.wait(50);
+    assert!(a.asks().is_empty());
+}
+
+#[test]
 fn a_target_that_declines_is_asked_again_less_and_less_often() {
     let mut a = leader();
     a.start_transfer();
