@@ -16,7 +16,7 @@ use crate::conf::Conf;
 use crate::core::{Core, RoleState};
 use crate::effect::{Effect, Message, Reply, ReplyTo};
 use crate::follower::Following;
-use crate::types::{Millis, PeerId, last_from_wire, last_to_wire};
+use crate::types::{Millis, PeerId, TermIndex, last_from_wire, last_to_wire};
 
 /// A candidate with a majority waits the election timeout divided by this for peers of higher
 /// priority to reply. Ratis waits the whole timeout, which delays failover from a hung leader.
@@ -132,6 +132,9 @@ impl Core {
         reply: &RequestVoteReplyProto,
     ) {
         self.advance_clock(now);
+        if reply.is_candidate_log_committed {
+            self.commit_by_vote(last_from_wire(request.candidate_last_entry.as_ref()));
+        }
         let is_of_election = !request.pre_vote && request.candidate_term == self.hard.term;
         let granted = reply.server_reply.as_ref().is_some_and(|header| header.success);
         // Once entries are committed, the vote of a peer that lost its log must not count. During a
@@ -161,6 +164,17 @@ impl Core {
             return;
         }
         self.decide();
+    }
+
+    /// Commits the log up to an entry that a voter knows to be committed. A member that is cut off from the leader alone would
+    /// otherwise never apply its last entries, and reads that wait for them would fail.
+    fn commit_by_vote(&mut self, entry: Option<TermIndex>) {
+        if self.leading().is_none()
+            && let Some(entry) = entry.filter(|it| self.log.contains(*it))
+        {
+            self.commit_target = self.commit_target.max(Some(entry.index));
+            self.follow_commit();
+        }
     }
 
     /// Records a vote in the current term, which can win an election that has timed out. Slow disks delay the votes of every term
@@ -365,6 +379,8 @@ impl Core {
             term: self.hard.term,
             should_shutdown,
             last_entry: Some(last_to_wire(self.log.last())),
+            is_candidate_log_committed: last_from_wire(last)
+                .is_some_and(|it| Some(it.index) <= self.commit && self.log.contains(it)),
         };
         self.reply(to, Reply::Vote(reply));
         if recognized && !granted && phase == Phase::PreVote && self.must_stand_in_for(&candidate) {

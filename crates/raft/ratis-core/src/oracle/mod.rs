@@ -11,7 +11,7 @@
 //! member.
 //!
 //! # Differences that are allowed, each counted
-//! * [`Difference::PreVoteWhileLed`]: Ratis grants no pre-vote while it has a live leader.
+//! * [`Difference::PreVoteWhileLed`]: Ratis grants no pre-vote, and repeats no vote of its term, while it has a live leader.
 //! * [`Difference::PreVoteInElection`]: nor does a candidate whose election is under way.
 //! * [`Difference::PreVoteOfOldTerm`]: Ratis ignores the term of a pre-vote.
 //! * [`Difference::VoteBesideSilentLeader`]: once the leader is unresponsive, a voter that has not
@@ -32,7 +32,7 @@
 //! * [`Difference::SteppedDown`]: a leader without a majority steps down after a timeout.
 //!
 //! Not compared: priorities (different rejection rules), membership changes (effective when
-//! appended, not when applied), snapshots (notified, not sent) and reads.
+//! appended, not when applied), snapshots (notified, not sent), commits that a vote reply reports, and reads.
 
 mod compare;
 mod script;

@@ -422,7 +422,7 @@ impl Script {
         let theirs = their_answer.is_some_and(|it| !it.reject);
         self.tally.compared += 1;
         if granted != theirs {
-            if request.pre_vote && !granted && led {
+            if (request.pre_vote || request.candidate_term == term_before) && !granted && led {
                 self.allow(Difference::PreVoteWhileLed);
             } else if request.pre_vote && !granted && is_in_election {
                 self.allow(Difference::PreVoteInElection);
@@ -451,6 +451,7 @@ impl Script {
             member.twin.step_down();
             self.allow(Difference::BackFromPreVote);
         }
+        let reply = RequestVoteReplyProto { is_candidate_log_committed: false, ..reply };
         let packet = Packet::VoteReply(request, reply);
         self.send(to, from, Some(life), packet);
         self.compare(to)

@@ -197,6 +197,26 @@ fn with_commits_the_vote_of_an_empty_log_does_not_count() {
 }
 
 #[test]
+fn a_voter_says_whether_the_log_of_a_candidate_is_committed() {
+    let mut a = Member::with_log(&ABC, &[1, 1, 2]);
+    a.append("b", 2, Some(TermIndex::new(2, 2)), vec![], Some(1));
+    let says = |(term, index)| {
+        a.asked("c", 2, true, Some(TermIndex::new(term, index))).is_candidate_log_committed
+    };
+    assert_eq!([(1, 0), (1, 1), (2, 1), (2, 2)].map(says), [true, true, false, false]);
+}
+
+#[test]
+fn a_member_that_is_cut_off_from_the_leader_learns_of_a_commit_from_a_voter() {
+    let mut a = Member::with_log(&ABC, &[1, 1]);
+    a.append("b", 1, Some(TermIndex::new(1, 1)), vec![], Some(0));
+    a.wait(200);
+    let reply = RequestVoteReplyProto { is_candidate_log_committed: true, ..rejected(1) };
+    a.answer_votes(|name| (name == "c").then(|| reply.clone()));
+    assert_eq!(a.commit(), Some(1));
+}
+
+#[test]
 fn a_chosen_successor_campaigns_without_asking_around() {
     let mut a = Member::of(&ABC);
     a.append("b", 1, None, vec![entry(1, 0)], None);
