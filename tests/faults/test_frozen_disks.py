@@ -106,6 +106,28 @@ def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, 
     note(f"{times}; {cluster.verify()}")
 
 
+def test_a_datanode_with_the_only_slow_disk_leads_no_pipeline_until_it_is_fast_again(clusters, note):
+    """As a leader, it would hold up all writers of its pipeline while it creates a container."""
+    cluster = small_disks(clusters, of_datanodes(""), 4096 * MB)
+    cluster.serve()
+    cluster.slowest_write(MIXED, 2)
+    slow = pipeline_leader(cluster)
+
+    def terms_led() -> int:
+        return (cluster.root / f"{slow}.log").read_text().count("role=Leader { ready: true }")
+
+    before = terms_led()
+    cluster.disks.disks[slow].slow(2 * SLOW_SYNC_SECONDS)
+    cluster.slowest_write(MIXED, 20)
+    cluster.admin.close_containers()
+    slowest = cluster.slowest_write(MIXED, 40)
+    assert terms_led() == before and slowest <= 2 * WRITE_SECONDS_MAX, f"the slowest write took {slowest:.1f} s"
+    cluster.disks.disks[slow].heal()
+    cluster.slowest_write(MIXED, 10)
+    assert terms_led() > before
+    note(f"the slowest write took {slowest:.1f} s; {cluster.verify()}")
+
+
 def test_an_election_on_slow_disks_is_not_repeated(clusters, note):
     """The votes take longer to sync than an election lasts. Each new term would sync them again."""
     cluster = small_disks(clusters, of_datanodes(""), 4096 * MB)

@@ -155,6 +155,8 @@ const LOG_BYTES_MAX: u64 = 32 << 20;
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(10);
 /// The heartbeat interval of an idle pipeline. Followers replace a silent leader after five intervals.
 pub(crate) const PIPELINE_HEARTBEAT: Duration = Duration::from_millis(200);
+/// A pipeline's leader whose log is this slow hands over. The creation of a container would hold all writers up for six such writes.
+const SLOW_LEADER_WRITE: Duration = Duration::from_millis(250);
 /// The difference between the minimum and maximum election timeout.
 const ELECTION_TIMEOUT_SPREAD: Duration = Duration::from_millis(200);
 /// What a message may hold beside its payload, in bytes.
@@ -266,6 +268,7 @@ impl DatanodeSettings {
             election_timeout_min: tuning.election_timeout_min,
             election_timeout_max: tuning.election_timeout_min + ELECTION_TIMEOUT_SPREAD,
             promised_heartbeat: tuning.promised_heartbeat,
+            slow_write: Some(SLOW_LEADER_WRITE),
             request_timeout: tuning.request_timeout,
             watch_timeout: tuning.watch_timeout,
             watch_silence_timeout: Some(tuning.watch_silence_timeout).filter(|t| !t.is_zero()),

@@ -204,6 +204,7 @@ fn core_settings(settings: &crate::RaftSettings, id: GroupId) -> Settings {
         election_timeout_min: millis(settings.election_timeout_min),
         election_timeout_max: millis(settings.election_timeout_max),
         promised_heartbeat: settings.promised_heartbeat.map(millis),
+        slow_write: settings.slow_write.map(millis),
         lease: millis(settings.lease),
         pace: millis(settings.pace),
         commit_news_delay: millis(settings.commit_news_delay),

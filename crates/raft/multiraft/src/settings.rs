@@ -37,6 +37,8 @@ pub struct RaftSettings {
     /// after five intervals, if that is sooner than their election timeout. Java Ratis members
     /// ignore the promise.
     pub promised_heartbeat: Option<Duration>,
+    /// From this latency on, a member whose writes are far slower than those of the others does not stay the leader.
+    pub slow_write: Option<Duration>,
     /// Length of the leader lease, under which reads need no round of heartbeats; zero for none. Elections wait for it.
     pub lease: Duration,
     /// How long the leader delays a message that only carries a new commit index. Use zero if
@@ -123,6 +125,7 @@ impl RaftSettings {
             election_timeout_min: Duration::from_secs(5),
             election_timeout_max: Duration::from_millis(5_200),
             promised_heartbeat: None,
+            slow_write: None,
             lease: Duration::ZERO,
             commit_news_delay: Duration::ZERO,
             pace: Duration::ZERO,

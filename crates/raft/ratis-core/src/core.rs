@@ -374,6 +374,7 @@ impl Core {
             RoleState::Leader(_) => self.update_commit(),
             _ => self.follow_commit(),
         }
+        self.note_own_write();
         self.release_replies();
         self.progress_made();
     }

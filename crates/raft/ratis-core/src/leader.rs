@@ -20,6 +20,7 @@ use crate::effect::{Effect, Message, Outcome, RequestId};
 use crate::membership::Staging;
 use crate::progress::{Heartbeat, InFlight, Progress};
 use crate::read::WaitingRead;
+use crate::slow_members::WriteLatency;
 use crate::transfer::Transfer;
 use crate::types::{Millis, PeerId, TermIndex, from_wire, to_wire};
 
@@ -51,6 +52,8 @@ pub(crate) struct Leading {
     /// After an early tick, the periodic checks need no tick before this time.
     pub(crate) check_not_before: Millis,
     pub(crate) reads: Vec<WaitingRead>,
+    /// The latency of the leader's own writes.
+    pub(crate) write_latency: WriteLatency,
 }
 
 impl Leading {
@@ -103,6 +106,7 @@ impl Core {
             yield_not_before: 0,
             check_not_before: 0,
             reads: Vec::new(),
+            write_latency: WriteLatency::default(),
         }));
         self.leader = Some(self.settings.id.clone());
         self.met_leader = true;
@@ -176,6 +180,7 @@ impl Core {
             self.configurations.append(conf);
         }
         self.push_append(vec![entry]);
+        self.time_write(at.index);
         at
     }
 
@@ -536,6 +541,7 @@ impl Core {
             Err(_) => {}
         }
         self.track_rejoin(from, absence);
+        self.note_write_of(from);
         self.confirm_reads();
         self.check_staging();
         self.transfer_saw_reply(from);
@@ -568,7 +574,8 @@ impl Core {
         let caught_up = self.peer(from).is_some_and(|peer| peer.caught_up);
         if caught_up && their_term > self.hard.term {
             // The chosen successor has the whole log, and a rival would only cost it the election.
-            let is_successor = self.leading().is_some_and(|leading| leading.hands_over_to(from));
+            let is_successor =
+                self.leading().is_some_and(|it| it.is_handing_over() && it.transfers_to(from));
             self.become_follower(their_term, None);
             if !is_successor {
                 self.hurry_after_deposition();

@@ -57,6 +57,7 @@ mod progress;
 mod read;
 mod rejoin;
 mod settings;
+mod slow_members;
 mod snapshot;
 mod stall;
 mod transfer;

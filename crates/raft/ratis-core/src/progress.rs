@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use crate::lease::Grant;
 use crate::pacing::Pacing;
 use crate::rejoin::Rejoin;
+use crate::slow_members::WriteLatency;
 use crate::types::{Millis, after};
 
 /// An append request with entries that is not answered yet.
@@ -76,6 +77,7 @@ pub(crate) struct Progress {
     pub(crate) gone: bool,
     pub(crate) pacing: Pacing,
     pub(crate) rejoin: Rejoin,
+    pub(crate) write_latency: WriteLatency,
 }
 
 impl Progress {
@@ -107,6 +109,7 @@ impl Progress {
             gone: false,
             pacing: Pacing::default(),
             rejoin: Rejoin::default(),
+            write_latency: WriteLatency::default(),
         }
     }
 

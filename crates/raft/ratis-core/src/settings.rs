@@ -41,6 +41,9 @@ pub struct Settings {
     pub request_timeout: Millis,
     /// A follower (or, on a follower, the leader) silent for this long is reported as slow.
     pub slowness_timeout: Millis,
+    /// From this latency on, a member whose writes are far slower than those of the others does not stay the leader. `None` ignores
+    /// the latency.
+    pub slow_write: Option<Millis>,
     /// After losing touch with the majority a leader does not campaign for this long.
     pub step_down_wait: Millis,
     /// The maximum number of append requests in flight to one follower.
@@ -71,6 +74,7 @@ impl Settings {
             first_election_delay: Some(50),
             request_timeout: 60_000,
             slowness_timeout: 300_000,
+            slow_write: None,
             step_down_wait: 10_000,
             append_outstanding_max: 8,
             append_entries_max: 1_024,

@@ -23,7 +23,7 @@ impl Core {
     }
 
     /// The best follower to hand over to, provided that the followers with working disks are a majority. If all disks are slow, the leader stays.
-    fn successor(&self) -> Option<PeerId> {
+    pub(crate) fn successor(&self) -> Option<PeerId> {
         let (leading, conf) = (self.leading()?, self.conf());
         if leading.transfer.is_some() || self.is_changing() || self.now < leading.yield_not_before {
             return None;

@@ -80,8 +80,8 @@ impl Leading {
         self.transfer.as_ref().is_some_and(|it| !matches!(it.phase, Phase::CatchUp(_)))
     }
 
-    pub(crate) fn hands_over_to(&self, id: &PeerId) -> bool {
-        self.is_handing_over() && self.transfer.as_ref().is_some_and(|it| it.to == *id)
+    pub(crate) fn transfers_to(&self, id: &PeerId) -> bool {
+        self.transfer.as_ref().is_some_and(|it| it.to == *id)
     }
 
     /// Whether the follower is a transfer's target that still needs a heartbeat to show that it is
@@ -325,7 +325,9 @@ impl Core {
         let timeout = self.settings.election_timeout_min;
         let candidates = leading.progress.iter().filter(|(id, peer)| {
             let is_up = !peer.gone && self.now.saturating_sub(peer.last_reply) < timeout;
-            is_up && self.now >= peer.rejoin.settled_at && conf.priority(id) == highest
+            let is_fit =
+                self.now >= peer.rejoin.settled_at && !peer.write_latency.is_slow(self.now);
+            is_up && is_fit && conf.priority(id) == highest
         });
         if let Some((target, _)) = candidates.max_by_key(|(_, peer)| peer.held()) {
             self.start_transfer(None, target.clone(), timeout.saturating_mul(2));
@@ -377,6 +379,10 @@ impl Core {
             transfer.phase = Phase::Campaign { deadline };
             if self.stalled {
                 self.become_follower(self.hard.term, None);
+            } else if self.leading().is_some_and(|it| it.write_latency.is_slow(self.now)) {
+                // While it rests, it does not veto a successor of lower priority.
+                let rest_end = self.now.saturating_add(self.settings.step_down_wait);
+                self.become_follower(self.hard.term, Some(rest_end));
             }
             return;
         }

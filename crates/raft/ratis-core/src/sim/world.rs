@@ -358,6 +358,7 @@ impl World {
         let settings = Settings {
             election_timeout_min: 100,
             election_timeout_max: 200,
+            slow_write: self.plan.duration.is_multiple_of(3).then_some(20),
             promised_heartbeat: self.plan.promised_heartbeat.filter(|_| !self.plan.is_java(node)),
             lease: if self.plan.is_java(node) { 0 } else { self.plan.lease },
             pace: if self.plan.duration % 7 < 2 { 10 } else { 0 },

@@ -330,3 +330,60 @@ fn a_watch_does_not_wait_for_a_follower_that_catches_up_after_an_absence() {
     a.replied("b", &entries, AppendResult::Success, Some(index), index + 1);
     assert_eq!(settled(&a), None);
 }
+
+/// A ready leader with these priorities of "a", "b" and "c", for which a write of 30 ms is slow.
+fn timing_leader([a, b, c]: [u32; 3]) -> Member {
+    let mut a = Member::with(vec![peer("a", a), peer("b", b), peer("c", c)], Recovered::default());
+    a.core.settings.slow_write = Some(30);
+    let mut a = a.lead();
+    a.replicate(&["b", "c"]);
+    a.apply();
+    a
+}
+
+impl Member {
+    /// Proposes an entry that the `slow` members write in 40 ms, and the others at once.
+    fn write_slowly_on(&mut self, slow: &[&str]) {
+        self.propose();
+        let mut sent = self.did.clone();
+        for is_slow in [false, true] {
+            self.now += if is_slow { 40 } else { 0 };
+            for name in ["b", "c", "a"].into_iter().filter(|it| slow.contains(it) == is_slow) {
+                self.did.clone_from(&sent);
+                match name {
+                    "a" => drop(self.flush()),
+                    _ => drop(self.takes(name)),
+                }
+                sent.append(&mut self.did);
+            }
+        }
+        self.did = sent;
+    }
+
+    fn is_transferring(&self) -> bool {
+        self.core.leading().is_some_and(|leading| leading.transfer.is_some())
+    }
+}
+
+#[test]
+fn a_leader_whose_writes_keep_being_far_slower_than_those_of_its_followers_hands_over() {
+    let hands_over_after = |writes: &[&[&str]]| {
+        let mut a = timing_leader([2, 1, 0]);
+        writes.iter().for_each(|slow| a.write_slowly_on(slow));
+        a.is_transferring()
+    };
+    assert!(hands_over_after(&[&["a"], &["a"], &["a"]]));
+    assert!(!hands_over_after(&[&["a"], &["a"], &[], &["a"]]));
+    assert!(!hands_over_after(&[&["a", "b"][..]; 5]), "a follower is just as slow");
+}
+
+#[test]
+fn a_leader_yields_to_a_slow_follower_of_higher_priority_only_after_a_fast_write() {
+    let mut a = timing_leader([1, 2, 0]);
+    a.write_slowly_on(&["b"]);
+    a.wait(1);
+    assert!(!a.is_transferring());
+    a.write_slowly_on(&[]);
+    a.wait(1);
+    assert!(a.is_transferring());
+}
