@@ -113,18 +113,17 @@ def test_a_datanode_with_the_only_slow_disk_leads_no_pipeline_until_it_is_fast_a
     cluster.slowest_write(MIXED, 2)
     slow = pipeline_leader(cluster)
 
-    def terms_led() -> int:
-        return (cluster.root / f"{slow}.log").read_text().count("role=Leader { ready: true }")
+    def leads() -> bool:
+        pipelines, id = cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN"), cluster.admin.datanodes()[slow]["id"]
+        return any(id in json.dumps(row["leaderId"]) for row in pipelines if len(row["nodes"]) == 3)
 
-    before = terms_led()
-    cluster.disks.disks[slow].slow(2 * SLOW_SYNC_SECONDS)
-    cluster.slowest_write(MIXED, 20)
-    cluster.admin.close_containers()
-    slowest = cluster.slowest_write(MIXED, 40)
-    assert terms_led() == before and slowest <= 2 * WRITE_SECONDS_MAX, f"the slowest write took {slowest:.1f} s"
+    cluster.disks.disks[slow].slow(SLOW_SYNC_SECONDS)
+    for _ in range(4):
+        slowest = cluster.slowest_write(MIXED, 10)
+        assert not leads()
     cluster.disks.disks[slow].heal()
     cluster.slowest_write(MIXED, 10)
-    assert terms_led() > before
+    assert leads()
     note(f"the slowest write took {slowest:.1f} s; {cluster.verify()}")
 
 

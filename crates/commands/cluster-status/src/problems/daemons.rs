@@ -96,10 +96,14 @@ impl<'a> Daemons<'a> {
             };
             let seconds =
                 others.iter().filter_map(|at| self.0[*at].seconds_without(daemon.peer_names));
+            // The leading Ozone Manager gets all blocks from the leading SCM.
+            let (severity, action) =
+                match daemon.is_leader && others.iter().any(|at| self.0[*at].is_leader) {
+                    true => (Severity::Critical, "writes that need a new block wait"),
+                    false => (Severity::Warning, "the connection is retried"),
+                };
             Some(
-                daemon
-                    .warning(&message, "the connection is retried", advice)
-                    .lasting(seconds.max()),
+                problem(severity, &daemon.subject, &message, action, advice).lasting(seconds.max()),
             )
         };
         // A stalled datanode rejects the requests of its peers, which is no network problem.

@@ -138,6 +138,16 @@ fn the_leader_reports_a_follower_that_is_cut_off_and_dates_one_that_is_down() {
 }
 
 #[test]
+fn it_is_critical_if_the_leading_om_cannot_reach_the_leading_scm() {
+    for (om, expected) in [(0, Severity::Critical), (1, Severity::Warning)] {
+        let (mut members, storage) = cluster();
+        members.scms[0].peer_names = vec!["scm".to_owned()];
+        add(&mut members.ozone_managers[om].findings, Kind::Unreachable, "scm", 20);
+        assert_eq!(of(&members, Some(&Ok(storage)))[0].severity, expected);
+    }
+}
+
+#[test]
 fn a_datanode_that_only_scm_hears_leaves_new_blocks_with_two_replicas() {
     let (members, mut storage) = cluster();
     storage.replicated_pipelines = vec![["a", "b", "c"].map(str::to_owned).into()];
