@@ -95,7 +95,7 @@ class Fault(Feature):
         If it has a gateway, the recovery may take as long again, because the client's kernel doubles its retransmission timeout meanwhile."""
         self.hold(names, seconds)
         if set(names) & set(self.site.gateways):
-            next(it for it in reversed(self.run.latency.disturbances) if it.daemons == names).recovery += seconds
+            next(it for it in reversed(self.run.latency.disturbances) if it.daemons == names).backoff += seconds
 
     @contextlib.contextmanager
     def aimed_at(self, name: str, choice: random.Random) -> Iterator[None]:
@@ -150,7 +150,7 @@ class Fault(Feature):
             (name, method), earlier = choice.choice(actions).split("."), len(self.run.latency.disturbances)
             with contextlib.suppress(Inapplicable):
                 getattr(self.run.features[name], method)(choice)
-            time.sleep(max((it.recovery for it in self.run.latency.disturbances[earlier:]), default=0))
+            time.sleep(max((it.backoff + it.recovery for it in self.run.latency.disturbances[earlier:]), default=0))
 
     def expect_errors(self, names: list[str], patterns: Iterable[str]) -> None:
         self.site.expect_errors(*(f"^{name}: .*({pattern})" for pattern in patterns for name in names))

@@ -72,7 +72,7 @@ class Truth(Feature):
         for name in [name for name, due in self.run.impaired.items() if due <= asked]:
             status.check_named(report, kind(name), self.site.host(name), during)
         if not self.run.steps_have_ended.is_set() and all(map(self.is_observable, met or disturbances[-1:])):
-            ended = max((it.ended for it in disturbances if it.ended < math.inf), default=-math.inf)
+            ended = max((it.ended + it.backoff for it in disturbances if it.ended < math.inf), default=-math.inf)
             self.stalls.check(report, asked, self.stalled_since(), ended, during, self.run.latency.slowness(asked))
             self.lapses.check(report, asked, self.stalled_since(), self.run.impaired, during)
             waits = [it.ended - it.began for it in self.writes() if min(it.ended, it.began + TIMEOUT_SECONDS) > asked - status.FLUENT_SECONDS]

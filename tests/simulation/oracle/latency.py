@@ -54,10 +54,12 @@ class Disturbance:
     is_observable: bool = True
     # By how many seconds it may delay each further write of a request that consists of several.
     per_write: float = 0
+    # For how long after its end a client's kernel may still wait before it retransmits.
+    backoff: float = 0
 
     @property
     def recovered(self) -> float:
-        return self.ended + self.recovery
+        return self.ended + self.backoff + self.recovery
 
     def adds_to(self, other: "Disturbance") -> bool:
         """Whether the two disturbances together can take two members from one service. The digit in a daemon's name is that of its machine."""
