@@ -24,6 +24,8 @@ MB = 1 << 20
 MIXED = [10_000, 10_000, 200_000, 200_000]
 MANAGERS = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
 CLIENTS = 4
+# A disk takes Raft logs only while it has 128 MB free, so the logs of smaller data disks have to be elsewhere.
+LOG_DISK_BYTES_MIN = 256 * MB
 # A write to a full cluster waits for space. After this time, the client asks `status` why.
 PUT_SECONDS = 4
 PAUSE_SECONDS = 0.2 if is_virtual() else 0.05
@@ -162,4 +164,6 @@ def small_disks(
     cluster = clusters.add(SmallDisks(dataclasses.replace(clusters.options, **options), datanodes, settings or {}))
     clusters.directory("disks")
     cluster.disks = clusters.enter_context(mounted(clusters.root, disks, disk_bytes))
+    if disk_bytes < LOG_DISK_BYTES_MIN and disks[0].endswith("/hdds"):
+        cluster.move_raft_logs()
     return cluster

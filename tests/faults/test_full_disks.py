@@ -26,6 +26,7 @@ NO_SPACE = "No space left on device"
     [
         pytest.param(SMALL, DISK_BYTES // 2, (), id="packed"),
         pytest.param(LARGE, DISK_BYTES, (), id="block-files"),
+        pytest.param(LARGE, 400 * MB, (), id="beside-raft-logs"),
         pytest.param([3 * MB, 3 * MB - 1000], DISK_BYTES // 2, EC, id="erasure-coded"),
         # The small objects are replicated.
         pytest.param([3 * MB, 60_000, 3 * MB - 1000, 700], 2 * DISK_BYTES, EC, id="mixed"),
@@ -138,7 +139,7 @@ def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
 
 def test_status_reports_a_failing_deletion(clusters, note):
     """Block files cannot be removed. Status reports that until they can."""
-    cluster = small_disks(clusters, ["dn1/hdds"], DISK_BYTES)
+    cluster = small_disks(clusters, ["dn1/hdds"], 300 * MB)
     cluster.serve()
     assert all(cluster.put(200_000, cluster.options.patience) for _ in range(9)), cluster.last_error
     cluster.close_containers()
@@ -201,7 +202,7 @@ def test_writes_resume_once_a_full_metadata_disk_has_room(clusters, disks, setti
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_writes_wait_for_no_heartbeat_if_a_full_datanode_was_in_every_pipeline(clusters, role, note):
     settings = {"ozone.scm.datanode.pipeline.limit": 1}
-    cluster = small_disks(clusters, of_datanodes("/hdds", 4), DISK_BYTES, 4, settings)
+    cluster = small_disks(clusters, of_datanodes("/hdds", 4), 300 * MB, 4, settings)
     cluster.serve()
     cluster.slowest_write(MIXED, 1)
     (pipeline,) = (row for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3)

@@ -351,8 +351,8 @@ impl Member {
             for name in ["b", "c", "a"].into_iter().filter(|it| slow.contains(it) == is_slow) {
                 self.did.clone_from(&sent);
                 match name {
-                    "a" => drop(self.flush()),
-                    _ => drop(self.takes(name)),
+                    "a" => _ = self.flush(),
+                    _ => self.takes(name),
                 }
                 sent.append(&mut self.did);
             }
