@@ -370,13 +370,20 @@ class Logs(Feature):
         self.surviving = [log for log in self.logs if log.streams]
         self.run.spawn("restore watch", self.await_restored)
 
+    def await_contact(self) -> None:
+        """Waits until the OM has responded for `NOTICE_SECONDS` without a gap. A writer cannot learn of a restore from an OM that it does not reach."""
+        since = math.inf
+        while (asked := time.monotonic()) < since + NOTICE_SECONDS:
+            has_responded = self.run.attempt(lambda: self.systems.ofs.listing(VOLUME)) == "succeeded"
+            now = time.monotonic()
+            since = math.inf if not has_responded else now if now - asked >= NOTICE_SECONDS / 2 else min(since, now)
+            time.sleep(1)
+
     def await_restored(self) -> None:
         restored = self.restored
-        while self.run.attempt(lambda: self.systems.ofs.listing(VOLUME)) != "succeeded":
-            time.sleep(1)
+        self.await_contact()
         if restored == self.restored:
-            self.noticed = time.monotonic() + NOTICE_SECONDS
-            time.sleep(NOTICE_SECONDS)
+            self.noticed = time.monotonic()
             # What an old writer acknowledges now must be in the new history.
             choice = random.Random(restored)
             for log in self.live():
