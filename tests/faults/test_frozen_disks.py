@@ -29,10 +29,15 @@ HUNG_SECONDS = 600
 HTTPFS = "127.0.0.1:14000"
 
 
+def pipeline_leaders(cluster: SmallDisks) -> list[str]:
+    """The leader of each open pipeline of three."""
+    pipelines, nodes = cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN"), cluster.admin.datanodes()
+    leaders = [json.dumps(row["leaderId"]) for row in pipelines if len(row["nodes"]) == 3]
+    return [name for leader in leaders for name, node in nodes.items() if node["id"] in leader]
+
+
 def pipeline_leader(cluster: SmallDisks) -> str:
-    pipelines = cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN")
-    leader = next(json.dumps(row["leaderId"]) for row in pipelines if len(row["nodes"]) == 3)
-    return next(name for name, node in cluster.admin.datanodes().items() if node["id"] in leader)
+    return pipeline_leaders(cluster)[0]
 
 
 def frozen(cluster: SmallDisks, name: str) -> contextlib.AbstractContextManager[None]:
@@ -112,18 +117,13 @@ def test_a_datanode_with_the_only_slow_disk_leads_no_pipeline_until_it_is_fast_a
     cluster.serve()
     cluster.slowest_write(MIXED, 2)
     slow = pipeline_leader(cluster)
-
-    def leads() -> bool:
-        pipelines, id = cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN"), cluster.admin.datanodes()[slow]["id"]
-        return any(id in json.dumps(row["leaderId"]) for row in pipelines if len(row["nodes"]) == 3)
-
     cluster.disks.disks[slow].slow(SLOW_SYNC_SECONDS)
     for _ in range(4):
         slowest = cluster.slowest_write(MIXED, 10)
-        assert not leads()
+        assert slow not in pipeline_leaders(cluster)
     cluster.disks.disks[slow].heal()
     cluster.slowest_write(MIXED, 10)
-    assert leads()
+    assert slow in pipeline_leaders(cluster)
     note(f"the slowest write took {slowest:.1f} s; {cluster.verify()}")
 
 
