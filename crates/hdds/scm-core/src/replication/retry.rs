@@ -12,7 +12,7 @@ use crate::{Core, Millis};
 /// The backoff after the second consecutive failed replication. It doubles with each further
 /// failure, up to the command timeout.
 const BACKOFF_MS: Millis = 5_000;
-/// The pause after a rejected deletion. The datanode reports the replica anew meanwhile.
+/// The pause after a rejected deletion. Meanwhile the datanode reports the replica again.
 const DELETION_PAUSE_MS: Millis = 30_000;
 /// The maximum datanodes remembered for one container as involved in failed replications.
 const NODES_MAX: usize = 16;
