@@ -29,11 +29,13 @@ impl Core {
         if absence >= long {
             peer.rejoin = Rejoin { settled_at, round: Some((now, last)) };
         }
-        if let Some((since, end)) = peer.rejoin.round
-            && peer.held() >= end
-        {
-            let is_far_behind = now.saturating_sub(since) >= long && peer.held() < last;
-            peer.rejoin.round = is_far_behind.then_some((now, last));
+        if let Some((since, end)) = peer.rejoin.round {
+            // Neither the absence nor the backlog says anything about the follower's disk.
+            peer.write_latency.cancel_timing();
+            if peer.held() >= end {
+                let is_far_behind = now.saturating_sub(since) >= long && peer.held() < last;
+                peer.rejoin.round = is_far_behind.then_some((now, last));
+            }
         }
     }
 }

@@ -28,6 +28,10 @@ impl WriteLatency {
         self.slow_writes > 0 && self.last.is_some_and(|(_, at)| now.saturating_sub(at) < MEMORY)
     }
 
+    pub(crate) fn cancel_timing(&mut self) {
+        self.timed = None;
+    }
+
     /// Ends the timing if the entry is durable, and returns when it began.
     fn take_if_durable(&mut self, durable: Option<u64>) -> Option<Millis> {
         self.timed.take_if(|(index, _)| Some(*index) <= durable).map(|(_, since)| since)
@@ -63,23 +67,16 @@ impl Core {
         let is_slow = self.is_slow_write(None, now - since);
         let Some(leading) = self.leading_mut() else { return };
         leading.write_latency.record(now - since, is_slow, now);
-        if leading.write_latency.slow_writes == SLOW_WRITES_MAX
-            && let Some(successor) = self.successor()
-        {
-            self.start_transfer(None, successor, self.settings.election_timeout_min);
+        if leading.write_latency.slow_writes == SLOW_WRITES_MAX {
+            self.transfer_off_disk();
         }
     }
 
     /// Notes a follower's reply. If its write was slow, the leader stops yielding to it.
     pub(crate) fn note_write_of(&mut self, id: &PeerId) {
         let now = self.now;
-        let Some(peer) = self.peer_mut(id) else { return };
-        let (held, settled_at) = (peer.held(), peer.rejoin.settled_at);
-        // The absence of a follower says nothing about its disk.
-        let Some(since) = peer.write_latency.take_if_durable(held).filter(|it| settled_at <= *it)
-        else {
-            return;
-        };
+        let Some(peer) = self.settings.slow_write.and_then(|_| self.peer_mut(id)) else { return };
+        let Some(since) = peer.write_latency.take_if_durable(peer.held()) else { return };
         let is_slow = self.is_slow_write(Some(id), now - since);
         self.peer_mut(id)
             .into_iter()

@@ -377,14 +377,7 @@ impl Core {
         let Phase::HandOver { asked_at: Some(_), deadline } = transfer.phase else { return };
         if reply.server_reply.as_ref().is_some_and(|header| header.success) {
             transfer.phase = Phase::Campaign { deadline };
-            if self.stalled {
-                self.become_follower(self.hard.term, None);
-            } else if self.leading().is_some_and(|it| it.write_latency.is_slow(self.now)) {
-                // While it rests, it does not veto a successor of lower priority.
-                let rest_end = self.now.saturating_add(self.settings.step_down_wait);
-                self.become_follower(self.hard.term, Some(rest_end));
-            }
-            return;
+            return self.step_down_if_disk_lags();
         }
         let (is_requested, declined) = (transfer.id.is_some(), transfer.declined);
         let pause = self.settings.heartbeat_interval().saturating_mul(1 << declined.min(16));

@@ -387,3 +387,16 @@ fn a_leader_yields_to_a_slow_follower_of_higher_priority_only_after_a_fast_write
     a.wait(1);
     assert!(a.is_transferring());
 }
+
+#[test]
+fn a_leader_does_not_yield_to_a_follower_that_has_been_slow_since_its_return() {
+    let mut a = timing_leader([1, 2, 0]);
+    a.now += 150;
+    let settled_at = a.now + a.core.settings.election_timeout_max;
+    a.write_slowly_on(&[]);
+    while a.now < settled_at {
+        a.write_slowly_on(&["b"]);
+    }
+    a.wait(1);
+    assert!(!a.is_transferring());
+}
