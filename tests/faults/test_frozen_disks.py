@@ -23,8 +23,8 @@ pytestmark = [pytest.mark.virtual, pytest.mark.usefixtures("private_namespaces")
 
 WRITE_SECONDS_MAX = 2
 SLOW_SYNC_SECONDS = 0.3
-# A first write to a container takes about 12 syncs, and a leadership transfer 10 more.
-SYNCS_PER_WRITE_MAX = 25
+# A first write to a container takes 10 to 13 syncs. A leadership transfer would add 10.
+SYNCS_PER_WRITE_MAX = 16
 HUNG_SECONDS = 600
 HTTPFS = "127.0.0.1:14000"
 
@@ -162,8 +162,8 @@ def test_slow_disks_do_not_count_as_stalled(clusters, note):
     note(f"the slowest write took {slowest:.1f} s")
 
 
-def test_new_containers_on_slow_disks_cost_no_long_election(clusters, note):
-    """A new container takes six syncs, for which all writers of its pipeline wait. If that looks like a stall, the handover must be quick."""
+def test_new_containers_on_slow_disks_cost_no_election(clusters, note):
+    """A new container takes six syncs, for which all writers of its pipeline wait. That must not look like a stall."""
     cluster = small_disks(clusters, of_datanodes(""), 200_000 * MB)
     cluster.serve()
     cluster.admin.close_containers()
