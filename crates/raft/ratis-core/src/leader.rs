@@ -534,7 +534,9 @@ impl Core {
             Ok(AppendResult::NotLeader) => self.rejected(from, reply.term),
             Ok(AppendResult::Inconsistency) => {
                 let first = request.map(|it| it.first).or(heartbeat.and_then(|it| it.first));
-                if request.is_some() || heartbeat.is_some() {
+                // A follower lacks a previous entry below its commit index only because it has purged it.
+                let is_purged = first.is_some() && first <= from_wire(reply.follower_commit);
+                if request.is_some() || (heartbeat.is_some() && !is_purged) {
                     self.inconsistent(from, first, reply.next_index);
                 }
             }

@@ -437,3 +437,26 @@ fn a_leader_that_a_candidate_with_a_shorter_log_deposes_campaigns_long_before_it
     let asks = a.asks();
     assert!(!asks.is_empty() && asks.iter().all(|(_, request)| request.pre_vote), "{:?}", a.did);
 }
+
+/// After a restart, a leader can know of fewer committed entries than a follower has purged. The data of those entries may be deleted.
+#[test]
+fn a_follower_that_has_purged_the_previous_entry_of_a_heartbeat_gets_no_entry_again() {
+    let mut a = Member::with_log(&ABC, &[1; 5]);
+    a.append("b", 1, Some(TermIndex::new(1, 4)), vec![], Some(0));
+    let mut a = a.lead();
+    for result in [AppendResult::Success, AppendResult::Inconsistency] {
+        a.wait(50);
+        let (heartbeat, _) = a.appends_to("b").pop().unwrap();
+        let call_id = heartbeat.server_request.unwrap().call_id;
+        let reply = AppendEntriesReplyProto {
+            server_reply: Some(RaftRpcReplyProto { call_id, ..RaftRpcReplyProto::default() }),
+            result: result.into(),
+            follower_commit: 3,
+            is_hearbeat: true,
+            ..AppendEntriesReplyProto::default()
+        };
+        a.act(|core, now| core.append_reply(now, &PeerId::from("b"), &reply));
+    }
+    let b = a.core.peer(&PeerId::from("b")).unwrap();
+    assert_eq!((b.matched, b.next, b.loading), (Some(0), 6, None));
+}
