@@ -14,6 +14,8 @@ TEXT_ERROR = re.compile(r"\d{4}-\d\d-\d\dT[\d:]+\.\d{6}Z ERROR (.*)")
 # This matches ids, addresses, indexes and sizes, which differ between occurrences of the same error.
 VARIABLE = re.compile(r"\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{32}\b|\d+")
 GROUPS_SHOWN_MAX = 20
+MARKED_UNHEALTHY = re.compile(r"container (?:marked )?unhealthy container=(\d+) ")
+REJECTED_AS_UNHEALTHY = re.compile(r"ContainerState is UNHEALTHY, container (\d+)")
 
 # Patterns for `Cluster.expect_errors`, by the fault that explains them.
 DISK_FULL = ("No space left on device", "Out of space: a container needs", "is out of space for container")
@@ -55,8 +57,20 @@ def defects(root: pathlib.Path) -> list[str]:
 
 
 def unexpected_errors(root: pathlib.Path, expected: list[str]) -> list[str]:
-    errors = (f"{daemon}: {error}" for daemon, lines in _logs(root) for line in lines if (error := _error(line)))
-    return [error for error in errors if not any(re.search(pattern, error) for pattern in expected)]
+    """The errors that no pattern matches. A Raft log cannot be applied to an UNHEALTHY replica, so that error is judged by the replica's cause."""
+
+    def is_expected(line: str) -> bool:
+        return any(re.search(pattern, line) for pattern in expected)
+
+    found = []
+    for daemon, lines in _logs(root):
+        explained = set()
+        for line in lines:
+            if (marked := MARKED_UNHEALTHY.search(line)) and is_expected(f"{daemon}: {line}"):
+                explained.add(marked[1])
+            if (error := _error(line)) and not is_expected(f"{daemon}: {error}") and explained.isdisjoint(REJECTED_AS_UNHEALTHY.findall(error)):
+                found.append(f"{daemon}: {error}")
+    return found
 
 
 def summarize(lines: Iterable[str]) -> str:

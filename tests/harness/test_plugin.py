@@ -27,6 +27,10 @@ def violate():
 """
 ERROR = "2026-01-01T00:00:00.000000Z ERROR om::flush: failed to flush index=7"
 JSON_ERROR = '{"timestamp":"2026-01-01T00:00:00.000000Z","level":"ERROR","message":"failed to flush","index":7,"target":"om::flush"}'
+UNHEALTHY = (
+    '2026-01-01T00:00:00.000000Z  WARN life: container marked unhealthy container=7 reason="Input/output error"',
+    "2026-01-01T00:00:00.000000Z ERROR machine: not allowed as ContainerState is UNHEALTHY, container 7",
+)
 
 
 class Sample:
@@ -78,6 +82,7 @@ def test_a_pass_shows_its_note_and_leaves_nothing(sample):
             "3 × om1: om::flush: failed to flush index=7",
             id="errors",
         ),
+        pytest.param(f"cluster.expect_errors('corrupt block'); cluster.write_log(*{UNHEALTHY!r})", "is UNHEALTHY", id="unhealthy-replica"),
         pytest.param("cluster.answer_fsck({'status': 'MISSING'}, {})", "fsck reports MISSING", id="missing-data"),
         pytest.param("cluster.answer_fsck({'status': 'DEGRADED', 'inconsistencies': ['LONG_KEY']})", "LONG_KEY", id="inconsistency"),
         pytest.param("cluster.answer_fsck({'status': 'INCOMPLETE', 'complete': False})", "fsck reports INCOMPLETE", id="incomplete-fsck"),
@@ -97,6 +102,7 @@ def test_a_defect_fails_the_test_and_keeps_the_evidence(sample, body, message):
     "body",
     [
         pytest.param(f"cluster.expect_errors('^om1: .*failed to flush'); cluster.write_log({ERROR!r}, {JSON_ERROR!r})", id="declared-error"),
+        pytest.param(f"cluster.expect_errors('Input/output'); cluster.write_log(*{UNHEALTHY!r})", id="unhealthy-by-declared-error"),
         pytest.param("cluster.write_log('2026-01-01 00:00:00,000 ERROR OzoneManager - failed')", id="error-of-java"),
         pytest.param("cluster.answer_fsck({'status': 'INCOMPLETE', 'complete': False}, {'status': 'DEGRADED'})", id="repair-in-flight"),
         pytest.param("cluster.crash('om1'); cluster.skip_fsck('it is down')", id="declared-crash"),

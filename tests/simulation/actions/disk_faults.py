@@ -20,9 +20,7 @@ from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Inapplicable
 
 FAILED_DATABASES = ("unrecoverable write error in om.db", "container.db: the database is closed after an error")
-# The replay of a log after a restart can meet a replica that the errors have made UNHEALTHY.
-UNHEALTHY_REPLICAS = ("container unhealthy", "the state machine of the pipeline failed .* ContainerState is UNHEALTHY")
-IO_ERRORS = ("Input/output error", "Read-only file system", *UNHEALTHY_REPLICAS, *FAILED_DATABASES, *logs.VOLUME_FAILED)
+IO_ERRORS = ("Input/output error", "Read-only file system", "container unhealthy", *FAILED_DATABASES, *logs.VOLUME_FAILED)
 # A volume that is frozen for this long fails, and stays out of use until its datanode restarts.
 HUNG_SECONDS = 600
 # One slow or frozen disk may delay a request by this many seconds.
