@@ -319,15 +319,18 @@ def test_replicas_are_restored_soon_after_a_disk_with_raft_logs_is_replaced(clus
     cluster = small_disks(clusters, disks, 4096 * MB)
     cluster.use_as_volumes("dn1", disks)
     cluster.serve()
-    cluster.slowest_write(MIXED, 3)
     volumes = {disk: cluster.disks.points[disk] for disk in disks}
 
     def has_log_of_the_other(disk: str) -> bool:
-        descriptors = "".join(path.read_text() for it in disks if it != disk for path in volumes[it].rglob("*.container"))
-        return any(log.name in descriptors for log in (volumes[disk] / "raft-log").iterdir())
+        descriptors = (path.read_text() for it in disks if it != disk for path in volumes[it].rglob("*.container"))
+        of_open_replicas = "".join(text for text in descriptors if "state: OPEN" in text)
+        return any(log.name in of_open_replicas for log in (volumes[disk] / "raft-log").iterdir())
 
-    lost = next(filter(has_log_of_the_other, disks))
-    cluster.expect_errors("^dn1: ")
+    cluster.slowest_write(MIXED, 3)
+    while not (lost := next(filter(has_log_of_the_other, disks), None)):
+        cluster.close_containers()
+        cluster.slowest_write(MIXED, 3)
+    cluster.expect_errors(*(f"^dn1: .*({error})" for error in (*logs.VOLUME_FAILED, "Input/output error", "its log is kept")))
     cluster.disks.fail(lost)
     cluster.slowest_write(MIXED, 3)
     cluster.until("the deletion is rejected", lambda: "its log is kept" in (cluster.root / "dn1.log").read_text(), seconds=200)
