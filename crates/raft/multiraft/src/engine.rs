@@ -47,9 +47,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A disk whose write latency reaches this value is the last choice for a new group's log.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// A new log never takes a disk's last bytes, because deletions must write before they free anything.
-const LAST_FREE_BYTES: u64 = 256 << 10;
-
 /// A running Raft group, with the disk of its log and the task of its event loop.
 struct Running {
     group: Arc<Group>,
@@ -506,9 +503,6 @@ impl Engine {
             let is_slow = |disk: &Disk| disk.workload().delay >= SLOW;
             let is_full = |disk: &Disk| disk.is_nearly_full(self.settings.new_log_free_bytes_min);
             let mut disks = self.disks.clone();
-            disks.retain(|disk| {
-                self.hung.contains(disk.path()) || !disk.is_nearly_full(|_| LAST_FREE_BYTES)
-            });
             disks.sort_by_cached_key(|disk| {
                 let is_hung = self.hung.contains(disk.path());
                 (is_hung, is_hung || is_full(disk), is_slow(disk), used(disk))
@@ -521,8 +515,7 @@ impl Engine {
                 None => return Err(RaftError::AlreadyClosed(id)),
             }
         };
-        let message = "No space left on device".to_owned();
-        let mut opened = Err(RaftError::Log { group: id, message });
+        let mut opened = Err(RaftError::AlreadyClosed(id));
         for disk in disks {
             let path = disk.path().to_owned();
             opened = self.hung.watch(id, &path, self.clone().open(id, disk, peers.clone())).await;
