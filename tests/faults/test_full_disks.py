@@ -1,5 +1,7 @@
 """Small disks fill up, and the cluster goes on without a restart. Needs root."""
 
+import os
+
 import pytest
 
 from tests.faults.erasure_coded import EC
@@ -75,10 +77,15 @@ def test_deletions_free_space_in_open_containers(clusters, note):
     note(cluster.verify())
 
 
-def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note):
-    """Datanodes start on disks without a free byte or a reserve, after failed compactions of the --previous release, if one is named."""
+@pytest.mark.parametrize("raft_logs", ["separate", "on-the-volume"])
+def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note, raft_logs):
+    """Datanodes start on disks without a free byte or a reserve, after failed compactions of the --previous release, if one is named.
+
+    Raft logs on the volume, or other software, can take what the start frees. The operator must then free 1 MB."""
     previous, disks = pytestconfig.option.previous or ozone, of_datanodes("/hdds")
     cluster = small_disks(clusters, disks, 300 * MB, settings=RESERVING_ON_SMALL_DISKS if previous != ozone else {}, binary=previous)
+    if raft_logs == "separate":
+        cluster.move_raft_logs()
     cluster.serve()
     cluster.fill([60_000], 150 * MB)
     cluster.leave_free(20 * MB)
@@ -93,8 +100,14 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
         cluster.take_all_space(disk)
     cluster.binary = ozone
     cluster.up(*cluster.datanodes)
+    if raft_logs == "on-the-volume":
+        cluster.take_all_space(*disks)
     cluster.delete_a_third()
     cluster.delete_a_third()
+    if raft_logs == "on-the-volume":
+        cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)
+        for ballast in cluster.disks.ballast.values():
+            os.truncate(ballast, max(0, ballast.stat().st_size - MB))
     wanted = cluster.stored() + 30 * MB
 
     def writes_resume() -> bool:

@@ -78,8 +78,8 @@ class Disks:
 
     def fill(self, name, leave_bytes):
         """Takes all space but `leave_bytes`."""
-        taken, step = 0, shutil.disk_usage(self.points[name]).free - leave_bytes
-        with self.ballast[name].open("wb") as file:
+        with self.ballast[name].open("ab") as file:
+            taken, step = file.tell(), shutil.disk_usage(self.points[name]).free - leave_bytes
             while step >= 4096:
                 try:
                     os.posix_fallocate(file.fileno(), taken, step)
