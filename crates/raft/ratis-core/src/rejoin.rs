@@ -1,5 +1,5 @@
 //! Tracks a follower that responds again after an absence. Until it has caught up, watches do not wait for it. Leadership returns to it only
-//! after a delay, because its own connections and those of clients recover later than the leader's.
+//! after a further delay, because its own connections and those of clients recover later than the leader's.
 
 use crate::core::Core;
 use crate::types::{Millis, PeerId};
@@ -27,10 +27,11 @@ impl Core {
         let settled_at = now.saturating_add(settings.election_timeout_max);
         let Some(peer) = self.peer_mut(from) else { return };
         if absence >= long {
-            peer.rejoin = Rejoin { settled_at, round: Some((now, last)) };
+            peer.rejoin.round = Some((now, last));
         }
         if let Some((since, end)) = peer.rejoin.round {
-            // Neither the absence nor the backlog says anything about the follower's disk.
+            // Neither the absence nor the backlog says anything about the follower's disk. The writes during the delay will.
+            peer.rejoin.settled_at = settled_at;
             peer.write_latency.cancel_timing();
             if peer.held() >= end {
                 let is_far_behind = now.saturating_sub(since) >= long && peer.held() < last;

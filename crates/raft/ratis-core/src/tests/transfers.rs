@@ -5,6 +5,7 @@ use ratis_proto::common::{
 };
 
 use super::*;
+use crate::types::after;
 use crate::{Outcome, ProposeError, TransferFailure};
 
 const TRANSFER: RequestId = RequestId(7);
@@ -399,4 +400,36 @@ fn a_leader_does_not_yield_to_a_follower_that_has_been_slow_since_its_return() {
     }
     a.wait(1);
     assert!(!a.is_transferring());
+}
+
+#[test]
+fn the_delay_before_a_leader_yields_to_a_returned_follower_begins_once_that_has_caught_up() {
+    let mut a = timing_leader([1, 2, 0]);
+    let (delay, mut backlog) = (a.core.settings.election_timeout_max, Vec::new());
+    a.now += 150;
+    a.propose();
+    let (matched, returned_at) = (a.core.peer(&"b".into()).unwrap().held(), a.now);
+    while a.now <= returned_at + delay {
+        for (request, entries) in a.appends_to("b") {
+            backlog.extend((!entries.is_empty()).then_some((request, entries)));
+        }
+        a.takes("c");
+        a.wait(50);
+        let sent = a.did.clone();
+        for (heartbeat, _) in a.appends_to("b").iter().filter(|(_, entries)| entries.is_empty()) {
+            a.replied("b", heartbeat, AppendResult::Success, None, after(matched));
+        }
+        a.did = sent;
+        assert!(!a.is_transferring(), "at {} ms", a.now - returned_at);
+    }
+    for (request, entries) in backlog {
+        a.replied("b", &request, AppendResult::Success, Some(entries.end - 1), entries.end);
+    }
+    let caught_up_at = a.now;
+    while !a.is_transferring() {
+        assert!(a.now <= caught_up_at + 2 * delay, "the leader never yields");
+        a.wait(50);
+        a.replicate(&["b", "c"]);
+    }
+    assert!(a.now >= caught_up_at + delay);
 }
