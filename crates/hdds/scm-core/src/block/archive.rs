@@ -120,4 +120,24 @@ mod tests {
         }
         assert_eq!(world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Allocated).len(), 1);
     }
+
+    #[test]
+    fn a_pipeline_that_fails_on_full_datanodes_is_replaced_only_after_a_pause() {
+        let mut world = full();
+        let mut created = Vec::new();
+        for _ in 0..60 {
+            for state in [PipelineState::Open, PipelineState::Allocated] {
+                for id in world.pipelines(ReplicationConfig::DEFAULT, state) {
+                    world.core.close_failed_pipeline(id, world.now);
+                }
+            }
+            world.settle();
+            let outcome = world.core.allocate_blocks(&request(1), &mut Vec::new(), world.now);
+            assert!(matches!(outcome, Allocation::Wait(_)), "{outcome:?}");
+            world.pass(100);
+            world.settle();
+            created.extend(world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Allocated));
+        }
+        assert_eq!(created.len(), 2, "in 6 s");
+    }
 }

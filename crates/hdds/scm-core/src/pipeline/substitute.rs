@@ -17,6 +17,8 @@ const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Thr
 /// The time from a new pipeline's first report until it counts as stalled. The first member adds
 /// the group to the others, which report at once, so this only has to cover an election.
 const STALLED_AFTER_MS: Millis = 10_000;
+/// The minimum interval between two pipelines on full datanodes. Such a pipeline fails at once if a member has no room for its Raft log.
+const WITHOUT_SPACE_INTERVAL_MS: Millis = 5_000;
 
 /// The leader's state for substitute pipelines.
 #[derive(Default)]
@@ -25,6 +27,8 @@ pub(crate) struct Substitutes {
     pub(super) stragglers: FxHashSet<DatanodeId>,
     /// The substitutes with three members, which may exceed the pipeline limit.
     extra: Vec<PipelineId>,
+    /// No pipeline is created on full datanodes before this time.
+    next_without_space: Millis,
 }
 
 impl Core {
@@ -60,7 +64,7 @@ impl Core {
         }
     }
 
-    /// Proposes a pipeline on datanodes that may be full, for an archive. Returns whether one is being created.
+    /// Proposes a pipeline on datanodes that may be full, for an archive. Returns whether one is worth waiting for.
     pub(crate) fn ensure_pipeline_without_space(
         &mut self,
         replication: ReplicationConfig,
@@ -83,7 +87,8 @@ impl Core {
             || members.len() == degraded::MEMBERS
                 && self.rules.degraded_pipelines
                 && self.misses_datanodes(now);
-        if suffices {
+        if suffices && now >= self.leader.substitutes.next_without_space {
+            self.leader.substitutes.next_without_space = now + WITHOUT_SPACE_INTERVAL_MS;
             let id = self.propose_pipeline(replication, &members, members.first().copied(), now);
             self.note(format!(
                 "creating pipeline {id} on full datanodes, for the archive of an OM"
