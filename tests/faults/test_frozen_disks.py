@@ -326,15 +326,19 @@ def test_replicas_are_restored_soon_after_a_disk_with_raft_logs_is_replaced(clus
         of_open_replicas = "".join(text for text in descriptors if "state: OPEN" in text)
         return any(log.name in of_open_replicas for log in (volumes[disk] / "raft-log").iterdir())
 
-    cluster.slowest_write(MIXED, 3)
-    while not (lost := next(filter(has_log_of_the_other, disks), None)):
+    def write_to_new_containers() -> str | None:
         cluster.close_containers()
         cluster.slowest_write(MIXED, 3)
+        return next(filter(has_log_of_the_other, disks), None)
+
+    lost = cluster.until("a replica is not on the disk of its Raft log", write_to_new_containers, seconds=1800)
     cluster.expect_errors(*(f"^dn1: .*({error})" for error in (*logs.VOLUME_FAILED, "Input/output error", "its log is kept")))
+    # A failure closes the pipeline at once. While the disk only hangs, the other datanodes commit writes that the replica lacks.
+    cluster.disks.disks[lost].freeze()
+    cluster.slowest_write(MIXED, 3)
     cluster.disks.fail(lost)
     cluster.slowest_write(MIXED, 3)
-    cluster.until("the deletion is rejected", lambda: "its log is kept" in (cluster.root / "dn1.log").read_text(), seconds=200)
-    time.sleep(330)
+    cluster.until("the deletion is rejected", lambda: "rejected a delete command" in cluster.log("dn1"), seconds=600)
     assert "UNDER_REPLICATED" in cluster.problems()
     cluster.crash("dn1")
     cluster.disks.disks[lost].heal()

@@ -1,11 +1,13 @@
 """Small disks fill up, and the cluster goes on without a restart. Needs root."""
 
 import os
+from pathlib import Path
 
 import pytest
 
 from tests.faults.erasure_coded import EC
-from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, of_datanodes, small_disks
+from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, SmallDisks, of_datanodes, small_disks
+from tests.harness.clusters import Clusters
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import seconds_of
 from tests.harness.process import run
@@ -77,14 +79,11 @@ def test_deletions_free_space_in_open_containers(clusters, note):
     note(cluster.verify())
 
 
-@pytest.mark.parametrize("raft_logs", ["separate", "on-the-volume"])
-def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note, raft_logs):
-    """Datanodes start on disks without a free byte or a reserve, after failed compactions of the --previous release, if one is named.
-
-    Raft logs on the volume, or other software, can take what the start frees. The operator must then free 1 MB."""
-    previous, disks = pytestconfig.option.previous or ozone, of_datanodes("/hdds")
+def restarted_without_a_free_byte(clusters: Clusters, ozone: Path, previous: Path, separate_logs: bool) -> SmallDisks:
+    """A cluster whose datanodes have started without a free byte or a reserve, after `previous` had begun to delete blocks."""
+    disks = of_datanodes("/hdds")
     cluster = small_disks(clusters, disks, 300 * MB, settings=RESERVING_ON_SMALL_DISKS if previous != ozone else {}, binary=previous)
-    if raft_logs == "separate":
+    if separate_logs:
         cluster.move_raft_logs()
     cluster.serve()
     cluster.fill([60_000], 150 * MB)
@@ -100,14 +99,10 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
         cluster.take_all_space(disk)
     cluster.binary = ozone
     cluster.up(*cluster.datanodes)
-    if raft_logs == "on-the-volume":
-        cluster.take_all_space(*disks)
-    cluster.delete_a_third()
-    cluster.delete_a_third()
-    if raft_logs == "on-the-volume":
-        cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)
-        for ballast in cluster.disks.ballast.values():
-            os.truncate(ballast, max(0, ballast.stat().st_size - MB))
+    return cluster
+
+
+def await_writes(cluster: SmallDisks) -> None:
     wanted = cluster.stored() + 30 * MB
 
     def writes_resume() -> bool:
@@ -117,15 +112,44 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
         return all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted
 
     cluster.until("writes resume", writes_resume, cluster.describe)
+
+
+def verify_also_with(cluster: SmallDisks, previous: Path) -> str:
+    ozone = cluster.binary
     cluster.verify()
     cluster.down(*cluster.datanodes)
     cluster.binary = previous
     cluster.up(*cluster.datanodes)
-    note(f"{cluster.verify()}, also with {previous.name}")
+    verified = f"{cluster.verify()}, also with {previous.name}"
     # Only this release supports a complete fsck.
     cluster.stop()
     cluster.binary = ozone
     cluster.start_missing()
+    return verified
+
+
+def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note):
+    """The Raft logs are on another disk. If a --previous release is named, its failed compactions have filled the disks."""
+    previous = pytestconfig.option.previous or ozone
+    cluster = restarted_without_a_free_byte(clusters, ozone, previous, separate_logs=True)
+    cluster.delete_a_third()
+    cluster.delete_a_third()
+    await_writes(cluster)
+    note(verify_also_with(cluster, previous))
+
+
+def test_one_megabyte_frees_disks_that_have_lost_even_what_the_start_freed(clusters, ozone, pytestconfig, note):
+    """Raft logs on the volume, or other software, can take that space. Status reports it, and the operator frees 1 MB."""
+    previous = pytestconfig.option.previous or ozone
+    cluster = restarted_without_a_free_byte(clusters, ozone, previous, separate_logs=False)
+    cluster.take_all_space(*of_datanodes("/hdds"))
+    cluster.delete_a_third()
+    cluster.delete_a_third()
+    cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)
+    for ballast in cluster.disks.ballast.values():
+        os.truncate(ballast, max(0, ballast.stat().st_size - MB))
+    await_writes(cluster)
+    note(verify_also_with(cluster, previous))
 
 
 def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
