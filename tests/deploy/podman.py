@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.deploy.programs import background, eventually, run
-from tests.harness.prerequisites import REPOSITORY, TARGET, Unavailable, require_programs
+from tests.harness.prerequisites import REPOSITORY, TARGET, Unavailable, exclusive, require_programs
 
 BASE_IMAGE = "docker.io/library/debian:bookworm-slim"
 IMAGE = "localhost/ozonide:test"
@@ -49,19 +49,20 @@ class Podman:
 def base_system() -> Path:
     """What the base image has, with the packages that the Dockerfile installs."""
     cached = TARGET / "deploy/bookworm.tar"
-    if not cached.exists():
-        root = cached.with_suffix(".partial")
-        shutil.rmtree(root, ignore_errors=True)
-        root.mkdir(parents=True)
-        mirror = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", "Label: Debian").split()[:1]
-        try:
-            run("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=ca-certificates,curl", "bookworm", root, *mirror)
-        except RuntimeError as error:
-            raise Unavailable(f"failed to download Debian: {error}") from None
-        (root / "etc/apt/sources.list").write_text("")
-        run("tar", "-C", root, "--exclude=*.deb", "-cf", partial := cached.with_suffix(".part"), ".")
-        partial.rename(cached)
-        shutil.rmtree(root)
+    with exclusive(cached):
+        if not cached.exists():
+            root = cached.with_suffix(".partial")
+            shutil.rmtree(root, ignore_errors=True)
+            root.mkdir(parents=True)
+            mirror = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", "Label: Debian").split()[:1]
+            try:
+                run("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=ca-certificates,curl", "bookworm", root, *mirror)
+            except RuntimeError as error:
+                raise Unavailable(f"failed to download Debian: {error}") from None
+            (root / "etc/apt/sources.list").write_text("")
+            run("tar", "-C", root, "--exclude=*.deb", "-cf", partial := cached.with_suffix(".part"), ".")
+            partial.rename(cached)
+            shutil.rmtree(root)
     return cached
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.deploy.programs import CONTENT, Deployment, background, eventually, read_back, run, store_and_read
 from tests.harness import hosts, invariants
-from tests.harness.prerequisites import REPOSITORY, TARGET, require_programs
+from tests.harness.prerequisites import REPOSITORY, TARGET, exclusive, require_programs
 
 SUITE = "bullseye"
 # Libraries are linked statically, and the maintainer is whoever builds the package.
@@ -33,12 +33,13 @@ def newest(pattern: str) -> Path:
 
 def base_system() -> Path:
     cached = TARGET / "deploy" / SUITE
-    if not cached.exists():
-        require_programs("debootstrap")
-        partial = cached.with_suffix(".partial")
-        partial.mkdir(parents=True, exist_ok=True)
-        run("unshare", "--mount", "debootstrap", "--variant=minbase", SUITE, partial)
-        partial.rename(cached)
+    with exclusive(cached):
+        if not cached.exists():
+            require_programs("debootstrap")
+            partial = cached.with_suffix(".partial")
+            partial.mkdir(parents=True, exist_ok=True)
+            run("unshare", "--mount", "debootstrap", "--variant=minbase", SUITE, partial)
+            partial.rename(cached)
     return cached
 
 

@@ -3,6 +3,7 @@
 As a program, this installs a requirements file and prints the interpreter that has it.
 """
 
+import contextlib
 import fcntl
 import hashlib
 import os
@@ -11,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 # The directory for builds and downloads.
@@ -26,6 +28,15 @@ class Unavailable(Exception):
 def require_programs(*names: str) -> None:
     if missing := [name for name in names if not shutil.which(name)]:
         raise Unavailable(f"not installed: {', '.join(missing)}")
+
+
+@contextlib.contextmanager
+def exclusive(cached: pathlib.Path) -> Iterator[None]:
+    """Locks a file or directory of a cache, which tests that run side by side would otherwise fill at the same time."""
+    cached.parent.mkdir(parents=True, exist_ok=True)
+    with cached.with_name(f"{cached.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def _install(name: str, *command: str | pathlib.Path, cwd: str | None = None) -> None:
@@ -56,13 +67,13 @@ def debian_packages(name: str, *others: str) -> pathlib.Path:
     """The directory with the files of these Debian packages."""
     home = TARGET / "programs" / name
     complete = home / "complete"
-    if not complete.exists() or complete.read_text() != repr(others):
-        home.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory() as downloads:
-            _install(name, "apt-get", "download", "-qq", name, *others, cwd=downloads)
-            for package in pathlib.Path(downloads).glob("*.deb"):
-                _install(name, "dpkg", "--extract", package, home)
-        complete.write_text(repr(others))
+    with exclusive(home):
+        if not complete.exists() or complete.read_text() != repr(others):
+            with tempfile.TemporaryDirectory() as downloads:
+                _install(name, "apt-get", "download", "-qq", name, *others, cwd=downloads)
+                for package in pathlib.Path(downloads).glob("*.deb"):
+                    _install(name, "dpkg", "--extract", package, home)
+            complete.write_text(repr(others))
     return home
 
 
@@ -70,10 +81,10 @@ def conda_environment(name: str, *packages: str) -> pathlib.Path:
     """The directory with these packages of conda-forge."""
     home = TARGET / "programs" / name
     complete = home / "complete"
-    if not complete.exists() or complete.read_text() != repr(packages):
-        home.parent.mkdir(parents=True, exist_ok=True)
-        _install(name, "micromamba", "create", "-y", "-q", "-p", home, "-c", "conda-forge", *packages)
-        complete.write_text(repr(packages))
+    with exclusive(home):
+        if not complete.exists() or complete.read_text() != repr(packages):
+            _install(name, "micromamba", "create", "-y", "-q", "-p", home, "-c", "conda-forge", *packages)
+            complete.write_text(repr(packages))
     return home
 
 
@@ -82,9 +93,7 @@ def virtual_environment(requirements: pathlib.Path) -> pathlib.Path:
     digest = hashlib.sha256(sys.version.encode() + requirements.read_bytes()).hexdigest()
     home = TARGET / "python" / digest[:16]
     python, complete = home / "bin/python", home / "complete"
-    home.parent.mkdir(parents=True, exist_ok=True)
-    with home.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with exclusive(home):
         if not complete.exists():
             create = [sys.executable, "-m", "venv", "--clear", str(home)]
             install = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", str(requirements)]

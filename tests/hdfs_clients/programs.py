@@ -1,7 +1,6 @@
 """The clients and their tests, from package registries."""
 
 import dataclasses
-import fcntl
 import json
 import os
 import pathlib
@@ -13,7 +12,7 @@ from collections.abc import Callable
 
 from tests.harness import hadoop_jars
 from tests.harness.apache_hdfs import DAEMONS_POM, SECONDS_MAX, resolved
-from tests.harness.prerequisites import TARGET, Unavailable, install_program, require_programs, virtual_environment
+from tests.harness.prerequisites import TARGET, Unavailable, exclusive, install_program, require_programs, virtual_environment
 
 HERE = pathlib.Path(__file__).parent
 REQUIREMENTS = HERE / "requirements.txt"
@@ -34,9 +33,7 @@ def download(*command: object, cwd: pathlib.Path | str) -> str:
 def prepared(name: str, prepare: Callable[[pathlib.Path, pathlib.Path], None]) -> pathlib.Path:
     """A directory that `prepare` fills once. `prepare` gets that directory and a temporary one."""
     home = TARGET / "hdfs-clients" / name
-    home.parent.mkdir(parents=True, exist_ok=True)
-    with (home.parent / f"{name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with exclusive(home):
         if not (home / "complete").exists():
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir()

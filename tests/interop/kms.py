@@ -12,7 +12,7 @@ from tests.harness.clients import JAVA_SOURCES
 from tests.harness.configuration import write_site
 from tests.harness.kerberos import REALM, Realm
 from tests.harness.ports import HOST, free_ports
-from tests.harness.prerequisites import Unavailable
+from tests.harness.prerequisites import Unavailable, exclusive
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-interop"
@@ -23,13 +23,13 @@ CALL_SECONDS_MAX = 10
 def class_path():
     """The jars, resolved once."""
     found = CACHE / "kms-classpath"
-    if not found.exists():
-        CACHE.mkdir(parents=True, exist_ok=True)
-        fresh = CACHE / "kms-classpath.new"
-        command = ["mvn", "-q", "-B", "-f", str(HERE / "kms.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={fresh}"]
-        if not shutil.which("mvn") or subprocess.run(command, check=False).returncode:
-            raise Unavailable("failed to download Hadoop's KMS with Maven")
-        fresh.rename(found)
+    with exclusive(found):
+        if not found.exists():
+            fresh = CACHE / "kms-classpath.new"
+            command = ["mvn", "-q", "-B", "-f", str(HERE / "kms.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={fresh}"]
+            if not shutil.which("mvn") or subprocess.run(command, check=False).returncode:
+                raise Unavailable("failed to download Hadoop's KMS with Maven")
+            fresh.rename(found)
     return found.read_text()
 
 

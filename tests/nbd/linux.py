@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Iterator
 
 from tests.harness.nbd import attempt, run, wait_until
-from tests.harness.prerequisites import Unavailable, require_programs
+from tests.harness.prerequisites import Unavailable, exclusive, require_programs
 
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-guest"
 PACKAGES = ("busybox-static", "nbd-client", "libnl-3-200", "libnl-genl-3-200")
@@ -97,8 +97,9 @@ class Linux:
 def booted(work: pathlib.Path, *options: str) -> Iterator[Linux]:
     """Boots a guest, and cuts its power at the end of the block."""
     require_programs("qemu-system-x86_64")
-    if not (CACHE / "init").exists() or (CACHE / "init").read_text() != INIT:
-        build_images()
+    with exclusive(CACHE):
+        if not (CACHE / "init").exists() or (CACHE / "init").read_text() != INIT:
+            build_images()
     guest = Linux(work, options)
     try:
         guest.reply()
