@@ -65,7 +65,9 @@ describe("behind nginx with TLS", () => {
     const names = Array.from({ length: 499 }, (_, n) => [`tree/dir ${n % 7}/é+${n % 3}/file ${n} 100%.bin`, contentOf(n)]);
     const files = { ...Object.fromEntries(names), "tree/read me.txt": "shared with a link" };
     writeTree(local.home, files);
-    const page = await visit(t, "alice", {}, /net::ERR_(CONNECTION|EMPTY_RESPONSE|SSL_PROTOCOL)/, `https://console.localhost:${port}/`);
+    // If the interruption loses only a response, the retry finds the object and gets 412. The page then compares the content.
+    const provoked = /net::ERR_(CONNECTION|EMPTY_RESPONSE|SSL_PROTOCOL)|status of 412/;
+    const page = await visit(t, "alice", {}, provoked, `https://console.localhost:${port}/`);
     await page.getByText(`export AWS_ENDPOINT_URL=https://s3.localhost:${port}`).waitFor();
     await page.getByLabel("Name of a new bucket").fill("project");
     await press(page, "Create");
