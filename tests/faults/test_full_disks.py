@@ -102,13 +102,17 @@ def restarted_without_a_free_byte(clusters: Clusters, ozone: Path, previous: Pat
     return cluster
 
 
+def suspend_archive_if_advised(cluster: SmallDisks) -> None:
+    """Unless an earlier deletion frees space, the archive has no room to record new ones, and none of them reaches a datanode."""
+    if "archive suspend" in cluster.admin.attempt("admin", "status").stdout:
+        cluster.admin.run("admin", "archive", "suspend")
+
+
 def await_writes(cluster: SmallDisks) -> None:
     wanted = cluster.stored() + 30 * MB
 
     def writes_resume() -> bool:
-        # Unless an earlier deletion has freed space, the archive has no room to record these deletions.
-        if "archive suspend" in cluster.admin.attempt("admin", "status").stdout:
-            cluster.admin.run("admin", "archive", "suspend")
+        suspend_archive_if_advised(cluster)
         return all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted
 
     cluster.until("writes resume", writes_resume, cluster.describe)
@@ -145,7 +149,14 @@ def test_one_megabyte_frees_disks_that_have_lost_even_what_the_start_freed(clust
     cluster.take_all_space(*of_datanodes("/hdds"))
     cluster.delete_a_third()
     cluster.delete_a_third()
-    cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)
+
+    def status_reports_it() -> bool:
+        # A small deletion may still fit into the last page of the write-ahead log, and would free enough space for all others.
+        cluster.take_all_space(*of_datanodes("/hdds"))
+        suspend_archive_if_advised(cluster)
+        return "failed to delete blocks" in cluster.problems()
+
+    cluster.until("status reports it", status_reports_it, cluster.problems)
     for ballast in cluster.disks.ballast.values():
         os.truncate(ballast, max(0, ballast.stat().st_size - MB))
     await_writes(cluster)
