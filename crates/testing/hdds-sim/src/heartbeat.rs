@@ -126,6 +126,8 @@ impl World {
         let is_lost = self.is_turbulent && self.random.percent(1);
         let process = self.process(node);
         if is_lost {
+            let commands: Vec<_> = answer.commands.iter().map(|it| it.command_type()).collect();
+            tracing::info!(scm, ?commands, "FAULT: the response to a heartbeat is lost");
             return mailbox.put_back(mail);
         }
         process.leadership.heard(answer.term);

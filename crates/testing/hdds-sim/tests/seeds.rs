@@ -43,6 +43,13 @@ fn three_datanodes_keep_writing_and_deleting_with_one_away() {
 }
 
 #[test]
+fn a_lost_delete_command_delays_no_repair() {
+    for seed in [1_632_066_384, 1_632_066_428, 1_632_066_452] {
+        assert_eq!(hdds_sim::run_outage(seed).err(), None, "--outage --seed {seed}");
+    }
+}
+
+#[test]
 fn a_silent_datanode_delays_neither_new_pipelines_nor_replication() {
     assert_progress(1);
 }

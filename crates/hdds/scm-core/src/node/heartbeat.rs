@@ -65,6 +65,7 @@ impl Core {
         }
         if request.command_queue_report.is_some() {
             self.retry_lost_replications(id, now);
+            self.retry_lost_deletions(id, now);
         }
         self.evaluate_safe_mode(now);
         true

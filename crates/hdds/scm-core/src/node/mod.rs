@@ -81,6 +81,8 @@ pub struct Node {
     pub(crate) registration_required_at: Option<Millis>,
     /// Since when the datanode has reported that no replication is queued or running.
     pub(crate) idle_since: Option<Millis>,
+    /// Since when the datanode has reported no deletion of a replica, although one is pending.
+    pub(crate) not_deleting_since: Option<Millis>,
     /// The latest reports of the datanode's data volumes.
     pub storage: Vec<StorageReportProto>,
     /// The latest reports of the datanode's metadata volumes, which hold its Raft logs.

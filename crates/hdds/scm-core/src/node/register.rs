@@ -158,6 +158,7 @@ impl Core {
             is_silent: false,
             returned_at: now,
             idle_since: None,
+            not_deleting_since: None,
             storage: Vec::new(),
             metadata_storage: Vec::new(),
             sent: None,

@@ -191,6 +191,12 @@ impl Pending {
             .collect()
     }
 
+    /// The containers whose replica a datanode is to delete, in the order of their ids.
+    pub(crate) fn deletions_on(&self, node: NodeIndex) -> BTreeSet<ContainerId> {
+        let deletes = |op: &PendingOp| op.kind == Kind::Delete && op.node == node;
+        self.ops.iter().filter(|(_, ops)| ops.iter().any(deletes)).map(|(id, _)| *id).collect()
+    }
+
     /// Removes and returns the timed-out commands of the container with the earliest timeout, if
     /// any.
     pub(crate) fn next_late(

@@ -1,10 +1,11 @@
 //! Retries of commands about replicas that failed or timed out. A replication is retried with other datanodes where possible.
 
 use hdds_proto::hdds::scm_command_proto::Type;
-use hdds_types::{ContainerId, DatanodeId};
+use hdds_types::{ContainerId, ContainerState, DatanodeId};
 use smallvec::SmallVec;
 
 use super::{Copying, Kind, PendingOp};
+use crate::ledger::ReplicaState;
 use crate::node::NodeIndex;
 use crate::placement::Candidate;
 use crate::{Core, Millis};
@@ -93,6 +94,44 @@ impl Core {
                 self.replication_failed(command, now);
             }
         }
+    }
+
+    /// Plans the deletions of stale replicas again on a datanode that keeps reporting that it has none. With three datanodes, the
+    /// replication waits for them.
+    ///
+    /// The deletion of a current replica stays pending until its timeout. It may yet be executed, so that replica must not count meanwhile.
+    pub(crate) fn retry_lost_deletions(&mut self, id: DatanodeId, now: Millis) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
+        let index = node.index;
+        if self.replication.pending.deleting(index) == 0
+            || node.queue.total(Type::DeleteContainerCommand) > 0
+        {
+            node.not_deleting_since = None;
+            return;
+        }
+        let since = *node.not_deleting_since.get_or_insert(now);
+        if now.saturating_sub(since) < self.rules.silent_after_ms {
+            return;
+        }
+        node.not_deleting_since = Some(now);
+        let is_lost =
+            |op: &PendingOp| op.kind == Kind::Delete && op.node == index && op.since < since;
+        for container in self.replication.pending.deletions_on(index) {
+            if self.has_stale_replica(container, index)
+                && !self.replication.pending.end(container, is_lost).is_empty()
+            {
+                self.suspect(container, None);
+            }
+        }
+    }
+
+    /// Whether a datanode's replica of a closed container is behind or UNHEALTHY.
+    fn has_stale_replica(&self, id: ContainerId, node: NodeIndex) -> bool {
+        let Some(container) = self.ledger.container(id) else { return false };
+        container.state == ContainerState::Closed
+            && container.replica(node).is_some_and(|replica| {
+                replica.state == ReplicaState::Unhealthy || replica.sequence < container.sequence
+            })
     }
 
     /// The datanode whose queue report counts a replication. None counts the balancer's moves.

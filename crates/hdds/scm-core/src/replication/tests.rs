@@ -559,3 +559,37 @@ fn a_returned_replica_makes_room_only_after_another_datanode_was_heard() {
     world.pass(30_000);
     assert_eq!(deletions(&turn(&mut world)), [1]);
 }
+
+/// The delete commands of the next five minutes, in which the datanodes report `queued` of them and execute none.
+fn deletions_sent_while_queued(world: &mut World, queued: u32) -> Vec<u8> {
+    let mut commands = Vec::new();
+    for _ in 0..10 {
+        while world.core.replicate(world.now) {}
+        for number in 1..=world.core.nodes.len() as u8 {
+            let mut heartbeat = world.heartbeat(number);
+            heartbeat.command_queue_report = Some(hdds_proto::hdds::CommandQueueReportProto {
+                command: vec![Type::DeleteContainerCommand.into()],
+                count: vec![queued],
+            });
+            commands.extend(world.beat(&heartbeat).into_iter().map(|command| (number, command)));
+        }
+        world.pass(30_000);
+    }
+    deletions(&commands)
+}
+
+#[test]
+fn the_deletion_of_a_stale_replica_is_repeated_once_its_datanode_has_no_such_command() {
+    let mut world = cluster(&["/a"; 3]);
+    let id = closed(&mut world, 900, &[1, 2]);
+    world.report(3, replica(id.0, State::QuasiClosed, SEQUENCE - 1, 100));
+    assert_eq!(deletions_sent_while_queued(&mut world, 1), [3]);
+    assert_eq!(deletions_sent_while_queued(&mut world, 0), [3, 3]);
+}
+
+#[test]
+fn the_deletion_of_a_current_replica_stays_pending_until_its_timeout() {
+    let mut world = cluster(&["/a"; 4]);
+    closed(&mut world, 900, &[1, 2, 3, 4]);
+    assert_eq!(deletions_sent_while_queued(&mut world, 0).len(), 1);
+}
