@@ -44,7 +44,7 @@ fn three_datanodes_keep_writing_and_deleting_with_one_away() {
 
 #[test]
 fn a_lost_delete_command_delays_no_repair() {
-    for seed in [1_632_066_384, 1_632_066_428, 1_632_066_452] {
+    for seed in [1_632_066_384, 1_632_066_428, 77_000_018, 77_000_276] {
         assert_eq!(hdds_sim::run_outage(seed).err(), None, "--outage --seed {seed}");
     }
 }

@@ -1,11 +1,10 @@
 //! Retries of commands about replicas that failed or timed out. A replication is retried with other datanodes where possible.
 
 use hdds_proto::hdds::scm_command_proto::Type;
-use hdds_types::{ContainerId, ContainerState, DatanodeId};
+use hdds_types::{ContainerId, ContainerState, DatanodeId, ReplicationConfig};
 use smallvec::SmallVec;
 
 use super::{Copying, Kind, PendingOp};
-use crate::ledger::ReplicaState;
 use crate::node::NodeIndex;
 use crate::placement::Candidate;
 use crate::{Core, Millis};
@@ -117,7 +116,7 @@ impl Core {
         let is_lost =
             |op: &PendingOp| op.kind == Kind::Delete && op.node == index && op.since < since;
         for container in self.replication.pending.deletions_on(index) {
-            if self.has_stale_replica(container, index)
+            if self.has_stale_replica(container, index, now)
                 && !self.replication.pending.end(container, is_lost).is_empty()
             {
                 self.suspect(container, None);
@@ -125,13 +124,13 @@ impl Core {
         }
     }
 
-    /// Whether a datanode's replica of a closed container is behind or UNHEALTHY.
-    fn has_stale_replica(&self, id: ContainerId, node: NodeIndex) -> bool {
+    /// Whether a datanode's replica of a closed container is corrupt or behind, so that nothing relies on it. With erasure coding, a
+    /// reconstruction may need the intact cells of such a replica.
+    fn has_stale_replica(&self, id: ContainerId, node: NodeIndex, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
         container.state == ContainerState::Closed
-            && container.replica(node).is_some_and(|replica| {
-                replica.state == ReplicaState::Unhealthy || replica.sequence < container.sequence
-            })
+            && !matches!(container.replication, ReplicationConfig::Ec(_))
+            && self.copies_of(container, now).iter().any(|it| it.replica.node == node && !it.counts)
     }
 
     /// The datanode whose queue report counts a replication. None counts the balancer's moves.
