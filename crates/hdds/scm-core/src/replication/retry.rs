@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::{Copying, Kind, PendingOp};
 use crate::node::NodeIndex;
 use crate::placement::Candidate;
-use crate::{Core, Millis};
+use crate::{Core, Millis, Rules};
 
 /// The backoff after the second consecutive failed replication. It doubles with each further
 /// failure, up to the command timeout.
@@ -24,6 +24,21 @@ pub(super) struct Failures {
     /// The sources and targets of the failed replications, the most recent last.
     nodes: SmallVec<[NodeIndex; 4]>,
     not_before: Millis,
+}
+
+/// Times how long a datanode reports none of its pending commands. Once that has lasted long enough for the effect of a finished command
+/// to be reported, it returns the start of the period, and begins the next.
+fn ended_idle_period(
+    since: &mut Option<Millis>,
+    is_idle: bool,
+    rules: &Rules,
+    now: Millis,
+) -> Option<Millis> {
+    *since = is_idle.then_some(since.unwrap_or(now));
+    if now.saturating_sub((*since)?) < rules.silent_after_ms {
+        return None;
+    }
+    since.replace(now)
 }
 
 impl Core {
@@ -71,18 +86,10 @@ impl Core {
         let Some(node) = self.nodes.get_mut(id) else { return };
         let (index, pending) = (node.index, &self.replication.pending);
         let kinds = [Type::ReplicateContainerCommand, Type::ReconstructEcContainersCommand];
-        if pending.sending(index) == 0 && pending.incoming_bytes(index) == 0
-            || kinds.into_iter().any(|kind| node.queue.total(kind) > 0)
-        {
-            node.idle_since = None;
-            return;
-        }
-        // The target of a replication that has just ended needs time to report.
-        let idle_since = *node.idle_since.get_or_insert(now);
-        if now.saturating_sub(idle_since) < self.rules.silent_after_ms {
-            return;
-        }
-        node.idle_since = Some(now);
+        let is_idle = (pending.sending(index) > 0 || pending.incoming_bytes(index) > 0)
+            && kinds.into_iter().all(|kind| node.queue.total(kind) == 0);
+        let period = ended_idle_period(&mut node.idle_since, is_idle, &self.rules, now);
+        let Some(idle_since) = period else { return };
         for (container, command) in self.replication.pending.copies_with(index) {
             let is_lost = |op: &PendingOp| {
                 op.command == command
@@ -102,17 +109,10 @@ impl Core {
     pub(crate) fn retry_lost_deletions(&mut self, id: DatanodeId, now: Millis) {
         let Some(node) = self.nodes.get_mut(id) else { return };
         let index = node.index;
-        if self.replication.pending.deleting(index) == 0
-            || node.queue.total(Type::DeleteContainerCommand) > 0
-        {
-            node.not_deleting_since = None;
-            return;
-        }
-        let since = *node.not_deleting_since.get_or_insert(now);
-        if now.saturating_sub(since) < self.rules.silent_after_ms {
-            return;
-        }
-        node.not_deleting_since = Some(now);
+        let is_idle = self.replication.pending.deleting(index) > 0
+            && node.queue.total(Type::DeleteContainerCommand) == 0;
+        let period = ended_idle_period(&mut node.not_deleting_since, is_idle, &self.rules, now);
+        let Some(since) = period else { return };
         let is_lost =
             |op: &PendingOp| op.kind == Kind::Delete && op.node == index && op.since < since;
         for container in self.replication.pending.deletions_on(index) {
