@@ -24,6 +24,8 @@ PACKED_FILES_MIN = 100
 READ_DELAY_MAX = 1
 # The reads go on for longer than a datanode waits for a failing disk.
 READ_SECONDS = 30
+# A writer sends this much in several chunks.
+CHUNKS_BYTES = 20 << 20
 
 
 def decommission(cluster: Machines, *names: str) -> None:
@@ -223,4 +225,36 @@ def test_the_replay_for_a_corrupt_replica_fails_no_pipeline(clusters, note):
     cluster.up("dn1", "dn2", "dn3")
     time.sleep(60)
     assert pipelines.keys() <= cluster.admin.pipelines("OPEN").keys()
+    note(objects.verify())
+
+
+@pytest.mark.virtual
+def test_a_container_whose_replicas_all_reject_a_chunk_keeps_its_other_blocks(clusters, note):
+    """A new leader does not know the chunks that its predecessor rejected, so it admits a chunk behind a gap. Here a truncation makes the gap."""
+    one_container = {"ozone.scm.pipeline.owner.container.count": 1, "ozone.scm.pipeline.per.metadata.disk": 1, "ozone.scm.datanode.pipeline.limit": 1}
+    cluster = machines(clusters, one_container, datanodes=6, on_images=False)
+    cluster.begin()
+    objects, writers = Objects(cluster), cluster.datanodes[:3]
+    objects.put([100, 70_000, 5 << 20])
+    block_files = lambda: {file for name in writers for file in (cluster.root / "data" / name).rglob("chunks/*.block")}  # noqa: E731
+    earlier = block_files()
+    cluster.skip_fsck("it cannot verify the blocks of UNHEALTHY replicas")
+    cluster.expect_errors("the state machine of the pipeline failed .* the replica is incomplete")
+    command = [cluster.binary, "--config", cluster.conf, "fs", "-put", "-", f"{BUCKET}/interrupted"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as writer:
+        writer.stdin.write(bytes(CHUNKS_BYTES))
+        time.sleep(5)
+        written = [file for file in block_files() - earlier if file.stat().st_size > CHUNKS_BYTES / 2]
+        for file in written:
+            os.truncate(file, 1)
+        writer.communicate(bytes(CHUNKS_BYTES))
+    [container] = {int(file.parents[1].name) for file in written}
+    holders = lambda: {name: row["state"] for name, row in cluster.admin.replicas(container).items()}  # noqa: E731
+    cluster.until("all replicas are UNHEALTHY", lambda: holders() == dict.fromkeys(writers, "UNHEALTHY"), cluster.replica_states)
+    objects.put([100, 5 << 20])
+    objects.verify()
+    cluster.up(*cluster.datanodes[3:])
+    for name in writers:
+        cluster.down(name)
+        cluster.until(f"the replica of {name} is replaced", lambda name=name: name not in holders() and len(holders()) >= 3, cluster.replica_states)
     note(objects.verify())
