@@ -7,7 +7,9 @@ use hdds_proto::hdds::{self, ContainerReplicaProto, ScmCommandProto};
 use hdds_types::{ContainerId, ContainerState, OperationalState, PipelineState, ReplicationConfig};
 
 use super::Health;
-use super::tests::{cluster, copies, deletions, host, kill, task_of, turn};
+use super::tests::{
+    cluster, copies, deletions, deletions_sent_while_queued, host, kill, task_of, turn,
+};
 use crate::balancer::Balancing;
 use crate::block::{AllocatedBlock, Allocation, BlockRequest};
 use crate::node::Task;
@@ -320,6 +322,13 @@ fn a_duplicate_in_a_degraded_container_goes_only_after_its_twin_is_verified() {
     world.report(5, unit(1, State::Unhealthy));
     assert_eq!(repairs(&mut world), [(1, true)]);
     assert_eq!(deletions(&turn(&mut world)), [5]);
+}
+
+#[test]
+fn the_deletion_of_a_corrupt_duplicate_stays_pending_until_its_timeout() {
+    let mut world = with_container(&["/a"; 6]);
+    world.report(6, unit(2, State::Unhealthy));
+    assert_eq!(deletions_sent_while_queued(&mut world, 0), [6]);
 }
 
 #[test]

@@ -561,7 +561,7 @@ fn a_returned_replica_makes_room_only_after_another_datanode_was_heard() {
 }
 
 /// The delete commands of the next five minutes, in which the datanodes report `queued` of them and execute none.
-fn deletions_sent_while_queued(world: &mut World, queued: u32) -> Vec<u8> {
+pub(super) fn deletions_sent_while_queued(world: &mut World, queued: u32) -> Vec<u8> {
     let mut commands = Vec::new();
     for _ in 0..10 {
         while world.core.replicate(world.now) {}
