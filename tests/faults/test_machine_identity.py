@@ -10,7 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.faults.local_run import LocalRun
-from tests.harness import clients, hosts
+from tests.harness import clients, hosts, logs
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import Deployed, daemons_of, deployed, machine_of
@@ -18,6 +18,7 @@ from tests.harness.machines import BUCKET, machines
 from tests.harness.objects import Objects
 from tests.harness.operated import SIZES
 from tests.harness.ports import listens
+from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.layouts import ONE_DATANODE
 
 pytestmark = pytest.mark.hosts
@@ -105,6 +106,33 @@ def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: 
     await_both_named(cluster)
     assert not runs_raft(cluster, ORIGINAL)
     cluster.objects.put(SIZES)
+    note(cluster.objects.verify())
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize("stale", [CLONE, ORIGINAL], ids=["clone", "restored"])
+@pytest.mark.parametrize("away_seconds", [10, 900])
+def test_stale_disks_and_a_lagging_datanode_undo_no_write(clusters: Clusters, note: Callable[[str], None], stale: str, away_seconds: int) -> None:
+    """The two are a majority of each pipeline, and lack what dn1 and the original have acknowledged since the disks were copied."""
+    cluster = cloned(deployed(clusters))
+    cluster.expect_errors(f"^{stale}: .*{logs.STALE_LOG}")
+    cluster.up(ORIGINAL)
+    cluster.await_ready(ORIGINAL)
+    cluster.down("dn2")
+    cluster.objects.put(SIZES * 5)
+    # This comes before dn1 has noted the commits in its log, so it cannot prove later that the writes were acknowledged.
+    cluster.crash("dn1")
+    time.sleep(HEARTBEAT_SECONDS)
+    cluster.wipe(ORIGINAL)
+    if stale == ORIGINAL:
+        shutil.copytree(cluster.metadata(CLONE).parent, cluster.data(ORIGINAL), dirs_exist_ok=True)
+    cluster.up("dn2", stale)
+    cluster.until(f"{stale} runs", lambda: runs_raft(cluster, stale))
+    cluster.objects.put(SIZES)
+    time.sleep(away_seconds)
+    cluster.up("dn1")
+    cluster.await_registration("dn1", "dn2", stale)
+    cluster.await_replication_passes(4)
     note(cluster.objects.verify())
 
 

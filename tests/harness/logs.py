@@ -21,6 +21,7 @@ REJECTED_AS_UNHEALTHY = re.compile(r"ContainerState is UNHEALTHY, container (\d+
 DISK_FULL = ("No space left on device", "Out of space: a container needs", "is out of space for container")
 VOLUME_FAILED = ("volume (has )?failed", "containers on a failed volume", "has been lost and cannot be recreated")
 CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
+STALE_LOG = "whose raft log is stale"
 
 
 def _logs(root: pathlib.Path) -> Iterator[tuple[str, list[str]]]:

@@ -1,9 +1,10 @@
-"""Datanodes and disks that are added, drained or replaced (docs/operate/datanodes.md and disks.md)."""
+"""Datanodes and disks that are added, drained, replaced or restored (docs/operate/datanodes.md and disks.md)."""
 
 import random
+import shutil
 import time
 
-from tests.harness import latency
+from tests.harness import latency, logs
 from tests.harness.deployed import machine_of
 from tests.harness.operated import remove
 from tests.lockstep.disk import Disk
@@ -45,6 +46,10 @@ class Datanodes(Procedure):
 
     def await_replicas(self) -> None:
         self.until("all keys are replicated", lambda: (it := self.site.fsck())["complete"] and not it["keys"], REPAIR_SECONDS_MAX)
+
+    def has_single_replicas(self) -> bool:
+        configs = [it["replicationConfig"] for it in self.site.admin.container_rows()]
+        return any(it["requiredNodes"] == 1 and it["replicationType"] == "RATIS" for it in configs)
 
     @action(covers=["datanode"])
     def add(self, _: random.Random) -> None:
@@ -117,10 +122,7 @@ class Datanodes(Procedure):
         with self.without(f"loss of disks: {lost}", name):
             (self.stop if lost == "data" else site.crash)(name)
             volume, *metadata = site.files(name)
-            if any(
-                it["replicationConfig"]["requiredNodes"] == 1 and it["replicationConfig"]["replicationType"] == "RATIS"
-                for it in site.admin.container_rows()
-            ):
+            if self.has_single_replicas():
                 lost = "none"
             second = list(self.second_disks[name].point.iterdir()) if name in self.second_disks else []
             metadata = [path for path in metadata if path.name not in ("db.checkpoints", "db.snapshots")]
@@ -134,6 +136,34 @@ class Datanodes(Procedure):
             self.await_replicas()
         if lost == "all":
             self.restart(*site.scms)
+        self.truth.await_clean_status()
+
+    @action(weight=2)
+    def restore_snapshot(self, choice: random.Random) -> None:
+        """Returns the disks of a datanode to a snapshot from some minutes ago, unless keys with replication factor 1 would be lost."""
+        site, name = self.site, self.choose_for_long(choice)
+        if name in self.second_disks:
+            raise Inapplicable
+        self.await_replicas()
+        self.expect_errors([name], [logs.STALE_LOG])
+        snapshot = site.root / f"snapshot-{self.long_procedures}"
+        with self.without("snapshot of the disks", name):
+            site.crash(name)
+            for path in site.files(name):
+                (copy := snapshot / path.relative_to(site.data(name))).parent.mkdir(parents=True, exist_ok=True)
+                (shutil.copytree if path.is_dir() else shutil.copy)(path, copy)
+            site.up(name)
+            self.await_ready(name)
+        time.sleep(choice.choice([5, 2 * HEARTBEAT_SECONDS, 300]))
+        with self.without("restore of the disks", name):
+            site.crash(name)
+            if not self.has_single_replicas():
+                remove(site.files(name))
+                shutil.copytree(snapshot, site.data(name), dirs_exist_ok=True)
+                site.drives[machine_of(name)].sync()
+            site.up(name)
+            self.await_ready(name)
+            self.await_replicas()
         self.truth.await_clean_status()
 
     @action(covers=[f"admin datanode diskbalancer {it}" for it in ("start", "update", "stop", "report")])

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hadoop_rpc::sasl::ClientSecurity;
-use hdds_proto::claims::{Claim, Verdict};
+use hdds_proto::claims::{Claim, LogCommits, Verdict};
 use hdds_proto::hdds::{
     ScmDatanodeRequest, ScmDatanodeResponse, ScmHeartbeatRequestProto, ScmHeartbeatResponseProto,
     ScmRegisterRequestProto, ScmRegisteredResponseProto, ScmVersionRequestProto,
@@ -146,10 +146,22 @@ impl ScmDatanodeClient {
         &self,
         request: ScmHeartbeatRequestProto,
     ) -> Result<(ScmHeartbeatResponseProto, Vec<String>), ScmError> {
+        self.send_heartbeat_with_commits(request, &LogCommits::default()).await
+    }
+
+    /// As [`Self::send_heartbeat_remembering`], with the commit indexes that SCM returns at the next [`Self::claim`].
+    #[doc(hidden)]
+    pub async fn send_heartbeat_with_commits(
+        &self,
+        request: ScmHeartbeatRequestProto,
+        commits: &LogCommits,
+    ) -> Result<(ScmHeartbeatResponseProto, Vec<String>), ScmError> {
         let mut message = envelope(Type::SendHeartbeat);
         message.send_heartbeat_request = Some(Box::new(request));
+        let mut encoded = message.encode_to_vec();
+        encoded.extend(commits.encode_to_vec());
         let ScmDatanodeResponse { send_heartbeat_response: response, om_services, .. } =
-            self.send(&message).await?;
+            self.send_encoded(encoded).await?;
         Ok((*response.ok_or_else(|| missing("sendHeartbeatResponse"))?, om_services))
     }
 
@@ -168,8 +180,11 @@ impl ScmDatanodeClient {
     }
 
     async fn send(&self, request: &ScmDatanodeRequest) -> Result<ScmDatanodeResponse, ScmError> {
-        let bytes = self.call(request.encode_to_vec()).await?;
-        let response = ScmDatanodeResponse::decode(bytes)
+        self.send_encoded(request.encode_to_vec()).await
+    }
+
+    async fn send_encoded(&self, request: Vec<u8>) -> Result<ScmDatanodeResponse, ScmError> {
+        let response = ScmDatanodeResponse::decode(self.call(request).await?)
             .map_err(|error| ScmError::Malformed(error.to_string()))?;
         if response.status != i32::from(Status::Ok) {
             return Err(ScmError::Remote {

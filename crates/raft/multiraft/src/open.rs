@@ -89,6 +89,11 @@ pub fn open_stored(
         );
         return Err(log_error(message));
     }
+    if machines.is_stale(id, next) {
+        log.close();
+        disk.mark_removed(id).map_err(|e| log_error(e.to_string()))?;
+        return Err(RaftError::AlreadyClosed(id));
+    }
     if wanted < next && machine.recovers_bulk() {
         let recovered = read_transactions(log.reader(), wanted, |entries| {
             entries.iter().for_each(|entry| machine.recover(entry.at, &entry.entry));

@@ -47,6 +47,11 @@ impl FinalLog {
         self.term
     }
 
+    /// The index after the last entry.
+    pub fn next(&self) -> u64 {
+        self.reader.next()
+    }
+
     /// The highest index that the log itself proves to be committed.
     pub fn committed(&self) -> Option<u64> {
         self.committed

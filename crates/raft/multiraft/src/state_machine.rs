@@ -283,6 +283,13 @@ pub trait StateMachines: Send + Sync + 'static {
         true
     }
 
+    /// Whether a log that ends before index `next` lacks entries that this member has committed, as after a restore of its disk.
+    /// Such a member must not vote again either, so its group is removed instead of started.
+    fn is_stale(&self, group: GroupId, next: u64) -> bool {
+        let _ = (group, next);
+        false
+    }
+
     /// The group has stopped for good and its log is about to be deleted: makes durable whatever only the log holds.
     /// `directory` is the group's `sm` folder; `log` is `None` where it cannot be read. Called again after an error or a
     /// crash. Blocks on the disk.

@@ -9,11 +9,13 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdds_client::scm::ScmDatanodeClient;
 use hdds_proto::claims::{Claim, Outcome, Stage, Verdict};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::reports;
 use crate::node::Node;
+use crate::pipeline::ReportedCommits;
 
 /// How long the other SCMs may take once a follower has responded. They may have to probe the previous owner.
 const WAIT_AFTER_FOLLOWER: Duration = Duration::from_secs(2);
@@ -36,6 +38,7 @@ enum Decision {
 pub(crate) struct IdClaim {
     decision: watch::Sender<Decision>,
     repeat: Notify,
+    commits: Mutex<ReportedCommits>,
 }
 
 impl IdClaim {
@@ -51,6 +54,11 @@ impl IdClaim {
     /// Asks the SCMs again, because one has become reachable or has rejected a call.
     pub fn repeat(&self) {
         self.repeat.notify_one();
+    }
+
+    /// Returns how far the Raft logs of earlier processes with this id went, according to the verdicts so far.
+    pub fn reported_commits(&self) -> ReportedCommits {
+        self.commits.lock().clone()
     }
 
     /// Whether the rejection is final.
@@ -118,6 +126,7 @@ async fn ask(node: &Node, scms: &[ScmDatanodeClient], stage: Stage) -> Vec<Verdi
         let is_decisive = verdict.is_leader && verdict.outcome() == Outcome::Granted;
         let wait = if is_decisive { WAIT_AFTER_LEADER } else { WAIT_AFTER_FOLLOWER };
         deadline = deadline.min(Instant::now() + wait);
+        node.claim.commits.lock().add(&verdict.commits);
         verdicts.push(verdict);
     }
     verdicts
@@ -150,8 +159,8 @@ mod tests {
     fn of_three(leader: Option<Outcome>, followers: &[Outcome]) -> Decision {
         let verdict = |outcome: &Outcome, is_leader| Verdict {
             outcome: (*outcome).into(),
-            owner: String::new(),
             is_leader,
+            ..Verdict::default()
         };
         let followers = followers.iter().map(|outcome| verdict(outcome, false));
         decide(&Vec::from_iter(followers.chain(leader.map(|it| verdict(&it, true)))), 3)

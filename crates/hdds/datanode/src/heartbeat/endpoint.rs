@@ -323,7 +323,8 @@ impl Endpoint {
         request.command_queue_report =
             Some(self.node.commands.queue_report(self.node.replication.count()));
         let begun = Instant::now();
-        let answer = self.client.send_heartbeat_remembering(request).await;
+        let commits = reports::log_commits(services);
+        let answer = self.client.send_heartbeat_with_commits(request, &commits).await;
         self.node.heartbeats.done(begun.elapsed(), answer.is_err());
         let mut undelivered = mail;
         undelivered.node_due |= node;

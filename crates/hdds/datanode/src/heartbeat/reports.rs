@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hdds_proto::claims::{LogCommit, LogCommits};
 use hdds_proto::convert;
 use hdds_proto::hdds::{
     ContainerReportsProto, DatanodeDetailsProto, IncrementalContainerReportProto,
@@ -9,7 +10,7 @@ use hdds_proto::hdds::{
     PipelineReportsProto, Port, StorageTypeProto, container_replica_proto,
 };
 use hdds_types::PipelineId;
-use multiraft::Role;
+use multiraft::{GroupId, Role};
 
 use crate::disk_balancer;
 use crate::identity::CURRENT_VERSION;
@@ -129,4 +130,13 @@ pub fn pipeline_report(services: &Services) -> PipelineReportsProto {
         })
     };
     PipelineReportsProto { pipeline_report: groups.into_iter().filter_map(line).collect() }
+}
+
+/// Lists the commit index of each pipeline, by which the next process with this id recognizes a stale Raft log.
+pub fn log_commits(services: &Services) -> LogCommits {
+    let commit = |group: GroupId| {
+        let index = services.raft.info(group)?.commit?;
+        Some(LogCommit { pipeline: group.as_bytes().to_vec(), index })
+    };
+    LogCommits { commits: services.raft.groups().into_iter().filter_map(commit).collect() }
 }

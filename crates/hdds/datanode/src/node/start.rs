@@ -80,7 +80,8 @@ impl Node {
         let dispatcher = dispatcher.with_audit(self.audit.clone());
         let dispatcher = Arc::new(dispatcher.with_security(self.security.clone()));
         let own = self.identity.lock().id;
-        let pipelines = Arc::new(Pipelines::new(own, dispatcher.clone(), self.outbox.clone()));
+        let pipelines = Pipelines::new(own, dispatcher.clone(), self.outbox.clone());
+        let pipelines = Arc::new(pipelines.with_reported(self.claim.reported_commits()));
         let mut raft_settings = self.settings.raft(&self.identity.lock());
         (raft_settings.storage, raft_settings.cluster_id) = (logs, Some(cluster_id.to_owned()));
         raft_settings.tls = self.security.as_ref().and_then(|security| security.tls());

@@ -33,6 +33,7 @@ struct Drain<'a> {
 }
 
 /// Applies what follows the snapshot of `machine`, and quasi-closes the replicas of `pipeline`. Blocks on the disks.
+/// A stale log seals no replica, because SCM takes a seal as proof that the replica has all that this datanode has acknowledged.
 ///
 /// # Errors
 /// The log holds something that a replica here lacks, and must be kept.
@@ -41,6 +42,7 @@ pub(super) fn drain(
     pipeline: &str,
     machine: &ContainerStateMachine,
     log: Option<&FinalLog>,
+    is_stale: bool,
 ) -> Result<(), StoreError> {
     let (store, snapshot) = (&dispatcher.store, machine.durable().map(|at| at.index));
     let log = log.filter(|_| !planted!(LogIsNotDrained));
@@ -72,7 +74,8 @@ pub(super) fn drain(
     }
     for container in dispatcher.own_replicas(pipeline) {
         let is_complete = !drain.incomplete.contains_key(&container.id().0.cast_signed());
-        outcome = outcome.and(store.end_replay(&container, last_term.filter(|_| is_complete)));
+        let seal = last_term.filter(|_| is_complete && !is_stale);
+        outcome = outcome.and(store.end_replay(&container, seal));
     }
     outcome = outcome.and(store.check_pipeline_volumes(pipeline));
     // A missing replica needs the log only if it may come back with its volume.

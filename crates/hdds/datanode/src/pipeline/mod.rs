@@ -23,6 +23,7 @@ mod rejected;
 mod replies;
 mod small;
 pub mod snapshot;
+mod stale_logs;
 pub mod stream;
 
 use std::collections::{HashMap, HashSet};
@@ -40,6 +41,7 @@ use ratis_proto::common::{LogEntryProto, log_entry_proto::LogEntryBody};
 use crate::dispatch::Dispatcher;
 use crate::heartbeat::Outbox;
 pub use machine::ContainerStateMachine;
+pub use stale_logs::ReportedCommits;
 
 /// The exception class that makes a client allocate another block, because the container accepts no
 /// more writes.
@@ -56,13 +58,26 @@ pub struct Pipelines {
     outbox: Arc<Outbox>,
     /// Pipelines that this process has removed.
     removed: Mutex<HashSet<GroupId>>,
+    reported: ReportedCommits,
 }
 
 impl Pipelines {
     /// Creates the factory for datanode `own`. Commands go to `dispatcher`, and reports for SCM to
     /// `outbox`.
     pub fn new(own: DatanodeId, dispatcher: Arc<Dispatcher>, outbox: Arc<Outbox>) -> Self {
-        Self { own, dispatcher, outbox, removed: Mutex::default() }
+        Self {
+            own,
+            dispatcher,
+            outbox,
+            removed: Mutex::default(),
+            reported: ReportedCommits::default(),
+        }
+    }
+
+    /// Sets the commit indexes that the Raft logs on the disks must reach.
+    #[must_use]
+    pub fn with_reported(self, reported: ReportedCommits) -> Self {
+        Self { reported, ..self }
     }
 
     fn machine(&self, group: GroupId, directory: &Path) -> ContainerStateMachine {
@@ -138,6 +153,11 @@ impl StateMachines for Pipelines {
     fn may_create(&self, group: GroupId) -> bool {
         !self.removed.lock().contains(&group)
             && self.dispatcher.store.containers_of(&group.to_string()).is_empty()
+            && !self.is_stale(group, 0)
+    }
+
+    fn is_stale(&self, group: GroupId, next: u64) -> bool {
+        self.reported.missing_commit(group, next).is_some()
     }
 
     fn drain(
@@ -148,7 +168,16 @@ impl StateMachines for Pipelines {
     ) -> Result<(), StateMachineError> {
         self.outbox.report_pipelines_now();
         let machine = self.machine(group, directory);
-        drain::drain(&self.dispatcher, &group.to_string(), &machine, log)
+        let after_snapshot = machine.durable().map_or(0, |at| at.index + 1);
+        let next = log.map(|log| log.next().max(after_snapshot));
+        let missing = next.and_then(|next| self.reported.missing_commit(group, next));
+        if let Some(index) = missing {
+            tracing::error!(
+                pipeline = %group,
+                "leaving the pipeline, whose raft log is stale: it lacks the committed entry {index}; the disk may be a clone, or restored from a snapshot"
+            );
+        }
+        drain::drain(&self.dispatcher, &group.to_string(), &machine, log, missing.is_some())
             .map_err(|e| to_ratis_error(&e))
     }
 

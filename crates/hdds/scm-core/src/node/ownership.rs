@@ -17,7 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use hdds_proto::claims::{Outcome, Stage};
+use hdds_proto::claims::{LogCommit, Outcome, Stage};
 use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::{DatanodeId, PipelineState};
 
@@ -181,6 +181,8 @@ struct Ownership {
     contenders: Vec<Contender>,
     /// From where and when the last call came.
     last_call: Option<(Machine, Millis)>,
+    /// How far the Raft logs went at the last heartbeat of any owner. The next owner finds out from this whether its logs are stale.
+    commits: Vec<LogCommit>,
 }
 
 /// What a decision needs to know besides the calls.
@@ -328,7 +330,8 @@ impl Core {
                 },
                 None => Owner::new(Some(caller.process), caller.machine.clone(), now),
             };
-            Ownership { owner, displaced: None, contenders: Vec::new(), last_call: None }
+            let (contenders, commits) = Default::default();
+            Ownership { owner, displaced: None, contenders, last_call: None, commits }
         });
         let owner = &mut ownership.owner;
         let probe = probe.filter(|it| it.machine == owner.machine);
@@ -362,6 +365,18 @@ impl Core {
         if let Some(ownership) = self.owners.0.get_mut(&id) {
             ownership.owner.was_reachable = true;
         }
+    }
+
+    /// Records the commit indexes in a heartbeat of the id's owner.
+    pub fn note_log_commits(&mut self, id: DatanodeId, commits: Vec<LogCommit>) {
+        if let Some(ownership) = self.owners.0.get_mut(&id) {
+            ownership.commits = commits;
+        }
+    }
+
+    /// Returns the commit indexes that were last reported under an id, also by an earlier process.
+    pub fn log_commits(&self, id: DatanodeId) -> &[LogCommit] {
+        self.owners.0.get(&id).map_or(&[], |ownership| &ownership.commits)
     }
 
     /// Returns the rejected processes that keep calling.

@@ -39,11 +39,12 @@ pub(super) async fn verdict(shared: &Shared, caller: &Caller) -> Verdict {
         Ok(_) => (Outcome::Granted, String::new()),
         Err((outcome, owner)) => (outcome, owner.to_string()),
     };
-    Verdict {
+    shared.read(|core| Verdict {
         outcome: outcome.into(),
         owner,
-        is_leader: shared.read(|core| core.leader_term.is_some()),
-    }
+        is_leader: core.leader_term.is_some(),
+        commits: core.log_commits(caller.id).to_vec(),
+    })
 }
 
 /// Returns the caller's machine, with the address at which others reach it.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
-use hdds_proto::claims::{Claim, Stage, Verdict};
+use hdds_proto::claims::{Claim, LogCommits, Stage, Verdict};
 use hdds_proto::hdds::{
     ContainerReportsProto, DatanodeDetailsProto, KeyValue, ScmDatanodeRequest, ScmDatanodeResponse,
     ScmHeartbeatRequestProto, ScmHeartbeatResponseProto, ScmRegisterRequestProto,
@@ -79,8 +79,12 @@ impl Protocol for DatanodeProtocol {
             Ok(Type::SendHeartbeat) => {
                 let heartbeat = need(request.send_heartbeat_request)?;
                 let sender = self.require_owner(&context, &heartbeat.datanode_details).await?;
+                let LogCommits { commits } = decode(bytes)?;
+                let id =
+                    convert::datanode_id(&heartbeat.datanode_details).ok_or_else(no_datanode)?;
+                self.0.shared.with(|core, _| core.note_log_commits(id, commits));
                 response.send_heartbeat_response =
-                    Some(Box::new(self.heartbeat(heartbeat, &sender).await?));
+                    Some(Box::new(self.heartbeat(id, heartbeat, &sender).await?));
                 response.om_services = self.0.shared.read(Core::om_services);
             }
             Err(_) => {
@@ -162,10 +166,10 @@ impl DatanodeProtocol {
 
     async fn heartbeat(
         &self,
+        id: DatanodeId,
         request: ScmHeartbeatRequestProto,
         sender: &Machine,
     ) -> Result<ScmHeartbeatResponseProto, RpcError> {
-        let id = convert::datanode_id(&request.datanode_details).ok_or_else(no_datanode)?;
         let respond = |answer: HeartbeatAnswer| ScmHeartbeatResponseProto {
             datanode_uuid: id.to_string(),
             commands: answer.commands,

@@ -66,6 +66,17 @@ fn reachable() -> (World, Caller) {
 }
 
 #[test]
+fn the_next_owner_learns_the_last_commit_indexes_of_its_predecessor() {
+    let (mut world, original) = reachable();
+    let commits = |index| vec![LogCommit { pipeline: vec![1; 16], index }];
+    world.core.note_log_commits(original.id, commits(5));
+    world.core.note_log_commits(original.id, commits(9));
+    assert_eq!(world.outcome(&mut starting(2, "clone", OTHER), &[]), Granted);
+    assert_eq!(world.core.log_commits(original.id), commits(9));
+    assert_eq!(world.core.log_commits(node_id(2)), []);
+}
+
+#[test]
 fn a_clone_is_rejected_whatever_its_name_and_is_listed_while_it_runs() {
     for host in ["dn1", "clone"] {
         let ((mut world, mut original), mut twin) = (reachable(), starting(2, host, OTHER));
