@@ -126,6 +126,19 @@ def test_a_datanode_reserves_space_before_its_first_write(clusters: Clusters) ->
     assert list(disk.glob("hdds/*/tmp/reserve"))
 
 
+def test_a_datanode_that_restarts_twice_a_minute_still_deletes_blocks(clusters: Clusters) -> None:
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    (source := cluster.root / "source").write_bytes(bytes(5 * MB))
+    cluster.admin.run("sh", "key", "put", f"{BUCKET}/deleted", source)
+    [block] = [file for file in cluster.data("dn1").rglob("chunks/*.block") if file.stat().st_size == 5 * MB]
+    cluster.close_containers()
+    cluster.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/deleted")
+    for _ in range(20):
+        cluster.restart("dn1")
+        time.sleep(30)
+    assert not block.exists()
+
+
 def test_httpfs_lets_a_client_finish_an_upload_that_it_has_rejected(clusters: Clusters) -> None:
     """Most clients read the response only then."""
     cluster = deployed(clusters)

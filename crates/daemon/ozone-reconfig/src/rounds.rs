@@ -18,7 +18,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Rounds {
     interval: Interval,
-    is_hastened: bool,
+    /// The longest wait for the next round, if that is hastened.
+    wait_max: Option<Duration>,
 }
 
 impl Rounds {
@@ -29,24 +30,30 @@ impl Rounds {
 
     /// Rounds with a pause that may change.
     pub fn new(interval: Interval) -> Self {
-        Self { interval, is_hastened: false }
+        Self { interval, wait_max: None }
     }
 
     /// Lets the next round come within ten minutes. A service with a long interval calls this at its start, since the daemon may never
     /// run that long, and after a round that may have left work.
     pub fn hasten(&mut self) {
-        self.is_hastened = true;
+        self.hasten_to(HASTENED_MAX);
+    }
+
+    /// Like [`Self::hasten`], for a service whose round may come after `wait_max` already.
+    pub fn hasten_to(&mut self, wait_max: Duration) {
+        self.wait_max = Some(wait_max);
     }
 
     /// How long a [hastened](Self::hasten) round of a service with this interval waits.
     pub fn hastened(interval: Duration) -> Duration {
-        if interval > SUSPENDING_INTERVAL { interval } else { interval.min(HASTENED_MAX) }
+        shortened(interval, HASTENED_MAX)
     }
 
     /// Waits until a round is due, and then until the service `may_work`.
     pub async fn wait(&mut self, may_work: impl Fn() -> bool) {
-        if std::mem::take(&mut self.is_hastened) {
-            let _ = timeout(Self::hastened(self.interval.length()), self.interval.sleep()).await;
+        if let Some(wait_max) = self.wait_max.take() {
+            let _ =
+                timeout(shortened(self.interval.length(), wait_max), self.interval.sleep()).await;
         } else {
             self.interval.sleep().await;
         }
@@ -57,6 +64,10 @@ impl Rounds {
             .await;
         }
     }
+}
+
+fn shortened(interval: Duration, wait_max: Duration) -> Duration {
+    if interval > SUSPENDING_INTERVAL { interval } else { interval.min(wait_max) }
 }
 
 #[cfg(test)]

@@ -29,6 +29,9 @@ const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 /// How often free space is compared with the thresholds of SCM.
 const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A datanode that keeps restarting must delete blocks too, so the first round waits only for the replay of the Raft logs.
+const FIRST_DELETION_DELAY: Duration = Duration::from_secs(10);
+
 /// Per-container databases that stay unused for this long are closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -104,7 +107,9 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
 
 /// The block deleting service, whose interval and limit are reconfigurable.
 async fn delete_blocks(node: Arc<Node>, services: Arc<Services>) {
-    while node.stop.run_until_cancelled(node.block_deleting_interval.sleep()).await.is_some() {
+    let mut rounds = Rounds::new(node.block_deleting_interval.clone());
+    rounds.hasten_to(FIRST_DELETION_DELAY);
+    while node.stop.run_until_cancelled(rounds.wait(|| true)).await.is_some() {
         let (limit, services) =
             (node.block_deleting_limit.load(Ordering::Relaxed), services.clone());
         let ran = tasks::spawn_blocking(move || {
