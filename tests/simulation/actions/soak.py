@@ -1,9 +1,11 @@
 """Under steady load and repeated faults, memory, descriptors, threads and stored bytes level off.
 
-A soak has three periods. The first is the warm-up, and the medians of the others are compared.
+A soak has three periods. The first is the warm-up, and the medians of the others are compared. Stored bytes are measured at the end
+of a period, in the containers that existed at its beginning: in newer ones, deleted blocks are still on their way, and their amount varies widely.
 """
 
 import collections
+import itertools
 import os
 import pathlib
 import random
@@ -27,16 +29,20 @@ MEMORY, DESCRIPTORS, THREADS, SPACE = "memory (MB)", "descriptors", "threads", "
 GROWTH_SHARE_MAX, GROWTH_MAX = 0.1, {MEMORY: 16, DESCRIPTORS: 10, THREADS: 4}
 # Each replica may keep this share of what is overwritten in a period.
 KEPT_SHARE_MAX = 0.1
-# The usage by resource and daemon.
-Usage = dict[tuple[str, str], float]
+# The samples of one period, by resource and daemon.
+Usage = dict[tuple[str, str], list[float]]
 
 
 def excesses(before: Usage, after: Usage, written_bytes: int) -> list[str]:
     found = []
-    for (resource, name), value in before.items():
-        limit = value + (3 * written_bytes / MB * KEPT_SHARE_MAX if resource == SPACE else value * GROWTH_SHARE_MAX + GROWTH_MAX[resource])
-        if after[resource, name] > limit:
-            found.append(f"{resource} of {name}: from {value:.0f} to {after[resource, name]:.0f}, above {limit:.0f}")
+    for key, samples in before.items():
+        (resource, name), old, new = key, statistics.median(samples), statistics.median(after[key])
+        limit = old + (3 * written_bytes / MB * KEPT_SHARE_MAX if resource == SPACE else old * GROWTH_SHARE_MAX + GROWTH_MAX[resource])
+        if resource == THREADS:
+            # A thread pool keeps the size of its busiest moment, such as a failover. A leak grows in more than one step.
+            limit += max(0, *(later - earlier for earlier, later in itertools.pairwise(samples + after[key])))
+        if new > limit:
+            found.append(f"{resource} of {name}: from {old:.0f} to {new:.0f}, above {limit:.0f}")
     return found
 
 
@@ -72,8 +78,10 @@ class Soak(Fault):
             raise Violation("space: a resource does not level off", found)
 
     def run_period(self, choice: random.Random, crashing: list[str]) -> Usage:
-        """Repeats faults for one period, and returns the median usage."""
+        """Repeats faults for one period, and returns the usage."""
         samples, end, self.written_bytes = collections.defaultdict(list), time.monotonic() + PERIOD_SECONDS, 0
+        # The archive is left out, because it keeps its states for days.
+        containers = list(self.site.admin.containers())
         while time.monotonic() < end:
             self.site.admin.close_containers(with_archive=True)
             self.disturb(choice, crashing)
@@ -82,9 +90,10 @@ class Soak(Fault):
             time.sleep(choice.uniform(10, 30))
             for key, value in self.usage([name for name in self.site.processes if name not in crashing]).items():
                 samples[key].append(value)
-        medians = {key: statistics.median(values) for key, values in samples.items()}
-        self.run.log(", ".join(f"{resource} of {name}: {value:.0f}" for (resource, name), value in sorted(medians.items())))
-        return medians
+        stored = [block_bytes(self.site, name) for name in self.site.datanodes]
+        samples[SPACE, "all datanodes"] = [sum(held[id] for held in stored for id in containers) / MB]
+        self.run.log(", ".join(f"{resource} of {name}: {statistics.median(values):.0f}" for (resource, name), values in sorted(samples.items())))
+        return samples
 
     def disturb(self, choice: random.Random, crashing: list[str]) -> None:
         seconds = choice.uniform(5, 60)
@@ -99,8 +108,8 @@ class Soak(Fault):
                 self.hold(names, seconds)
                 self.site.network.set_silent(machine_of(names[0]), False)
 
-    def usage(self, names: list[str]) -> Usage:
-        found = {(SPACE, "all datanodes"): sum(block_bytes(self.site, name).total() for name in self.site.datanodes) / MB}
+    def usage(self, names: list[str]) -> dict[tuple[str, str], float]:
+        found = {}
         for name in names:
             process = pathlib.Path(f"/proc/{self.site.processes[name].child.pid}")
             found[MEMORY, name] = int(re.findall(r"RssAnon:\s+(\d+)", (process / "status").read_text())[0]) / 1024
