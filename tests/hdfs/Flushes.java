@@ -6,10 +6,18 @@ import org.apache.hadoop.fs.FSDataOutputStream;
 import org.apache.hadoop.fs.FileSystem;
 import org.apache.hadoop.fs.Path;
 
-/** For each line "PATH BYTES" on standard input, writes to that file, calls hflush and prints "flushed" or "failed". It closes no file. */
+/**
+ * For each line "PATH BYTES" on standard input, writes to that file, calls hflush and prints "flushed" or "failed". It closes no file.
+ * The arguments are the file system's URI and settings of the form KEY=VALUE.
+ */
 public final class Flushes {
   public static void main(String[] args) throws Exception {
-    FileSystem fs = FileSystem.get(URI.create(args[0]), new Configuration());
+    Configuration conf = new Configuration();
+    for (int i = 1; i < args.length; i++) {
+      String[] setting = args[i].split("=", 2);
+      conf.set(setting[0], setting[1]);
+    }
+    FileSystem fs = FileSystem.get(URI.create(args[0]), conf);
     Map<String, FSDataOutputStream> files = new HashMap<>();
     for (Scanner in = new Scanner(System.in); in.hasNext(); ) {
       String path = in.next();

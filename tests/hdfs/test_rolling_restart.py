@@ -1,10 +1,11 @@
-"""A writer whose calls and data reach different gateways, while these are restarted in turn."""
+"""Writers keep their open files while the gateways are restarted in turn."""
 
+import json
 import pathlib
 import select
 import subprocess
 
-from tests.harness.apache_hdfs import SECONDS_MAX
+from tests.harness.apache_hdfs import SECONDS_MAX, Client
 from tests.harness.clusters import Clusters
 from tests.harness.ozonide_hdfs import BUCKET, Ozonide, start_gateway
 from tests.harness.ports import free_ports
@@ -40,3 +41,41 @@ def test_hdfs_native_writes_on_through_a_restart_of_three_gateways(clusters: Clu
     finally:
         writer.kill()
     assert (writer.wait(), cluster.ozone("sh", "key", "cat", f"{BUCKET}/log")) == (0, "".join(written))
+
+
+def test_a_block_that_began_while_the_peer_was_down_survives_the_next_restart(clusters: Clusters, client: Client) -> None:
+    """The second gateway stops as soon as the first is back, as it does when a script restarts them."""
+    cluster, first = clusters.start(Ozonide(clusters.binary, clusters.root, {}, [])), free_ports(4)
+    ports = {"a": first, "b": first + 2}
+
+    def running() -> list[str]:
+        gateways = json.loads(cluster.admin.attempt("admin", "status", "--json").stdout)["gateways"]
+        return [it["address"] for it in gateways if it["state"] == "UP"]
+
+    def start(name: str) -> str:
+        address = start_gateway(cluster, name, port=ports[name])
+        cluster.wait_for(f"the heartbeat of {name}", lambda: any(it.endswith(f":{ports[name]}") for it in running()))
+        return address
+
+    settings = {f"dfs.namenode.rpc-address.prod.{name}": start(name) for name in ports} | {
+        "dfs.nameservices": "prod",
+        "dfs.ha.namenodes.prod": ",".join(ports),
+        "dfs.client.failover.proxy.provider.prod": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
+    }
+    client.compile(pathlib.Path(__file__).with_name("Flushes.java"))
+    log = clusters.enter_context((client.root / "client.log").open("w"))
+    command = client.command("Flushes", "hdfs://prod", *(f"{key}={value}" for key, value in settings.items()))
+    writer = clusters.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True))
+    clusters.callback(writer.kill)
+
+    def flush() -> str:
+        assert writer.stdout
+        print("/log 100", file=writer.stdin, flush=True)
+        return writer.stdout.readline().strip()
+
+    cluster.down("b")
+    assert flush() == "flushed"
+    start("b")
+    cluster.down("a")
+    assert flush() == "flushed"
+    assert cluster.ozone("sh", "key", "cat", f"{BUCKET}/log") == "\0" * 200

@@ -168,7 +168,7 @@ impl HdfsGateway {
             self.rpc.shutdown().await;
             // The files that a gateway in an Ozone Manager has open hold no data here, and any gateway can continue them.
             let Ok(port) = self.shared.blocks.ports.own() else { return };
-            let has_peer = leases.count() > 0 && port.peers.successor().await.is_some();
+            let has_peer = leases.count() > 0 && port.peers.current_successor().await.is_some();
             leases.revoke(leases.matching(|file, _| !(has_peer && file.is_resumable()))).await;
         };
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {

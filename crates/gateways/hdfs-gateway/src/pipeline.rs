@@ -58,7 +58,7 @@ fn alias(mut node: Datanode) -> Datanode {
     node
 }
 
-/// Fills a pipeline with aliases of its one or two gateways.
+/// Fills a pipeline with aliases of its gateways.
 fn pipeline_of(gateways: &[Datanode], client: &str) -> Vec<Datanode> {
     let count = if client.starts_with(NATIVE_CLIENT) { NATIVE_NODES } else { NODES };
     let aliases = gateways.iter().cycle().cloned().map(alias);
@@ -92,7 +92,16 @@ impl Shared {
         let port = self.blocks.ports.own()?;
         let mut nodes = vec![port.datanode_for(client)];
         let peer = if file.is_resumable() { port.peer_of(&nodes[0]).await } else { None };
-        nodes.extend(peer.filter(|peer| excluded.iter().all(|it| it.id.uuid != peer.id.uuid)));
+        let is_allowed = |peer: &Datanode| excluded.iter().all(|it| it.id.uuid != peer.id.uuid);
+        nodes.extend(peer.filter(is_allowed));
+        // In a rolling restart of two gateways, this one stops next. The absent one comes last, so that the client tries it only then.
+        if nodes.len() == 1
+            && file.is_resumable()
+            && !holder.client.starts_with(NATIVE_CLIENT)
+            && let Some(absent) = port.absent_peer_of(&nodes[0]).await.filter(is_allowed)
+        {
+            nodes.extend([alias(nodes[0].clone()), absent]);
+        }
         let nodes = pipeline_of(&nodes, &holder.client);
         let block = Block { pool, id: start + 1, generation: 1, length: Some(0) };
         Ok(self.writable(block, holder, nodes, Some(self.instance)))

@@ -143,7 +143,7 @@ impl DatanodePorts {
     /// Keeps the directory current.
     pub async fn watch(self: Arc<Self>, users: Arc<Users>) {
         loop {
-            if let Some((running, _)) = peers::running(&users).await {
+            if let Some(peers::Listed { running, .. }) = peers::list(&users).await {
                 let known = self.directory();
                 let embedded = running.into_iter().filter(|it| it.datanode.is_some());
                 let ports = futures_util::stream::iter(embedded)

@@ -90,9 +90,12 @@ impl OwnPort {
     }
 
     pub async fn peer_of(&self, own: &Datanode) -> Option<Datanode> {
-        let Advertisement { host, data_port, datanode: uuid, .. } = self.peers.successor().await?;
-        let host = if host.is_empty() { &own.id.ip } else { &host };
-        Some(datanode(host, host, data_port, uuid.as_deref()))
+        Some(peer_node(self.peers.successor().await?, own))
+    }
+
+    /// Returns a gateway that does not run now, but is expected back.
+    pub async fn absent_peer_of(&self, own: &Datanode) -> Option<Datanode> {
+        Some(peer_node(self.peers.absent_successor().await?, own))
     }
 
     /// Returns the colocated gateways on the replicas' hosts, if any, and this gateway. The one on the client's own host comes first.
@@ -124,4 +127,9 @@ impl OwnPort {
         datanodes.sort_by_key(|node| node.id.ip != client);
         datanodes
     }
+}
+
+fn peer_node(peer: Advertisement, own: &Datanode) -> Datanode {
+    let host = if peer.host.is_empty() { &own.id.ip } else { &peer.host };
+    datanode(host, host, peer.data_port, peer.datanode.as_deref())
 }

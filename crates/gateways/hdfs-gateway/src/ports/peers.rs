@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use om_proto::gateways::Kind;
+use om_proto::gateways::{Gateway, Kind};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::{Instant, timeout};
@@ -17,17 +17,39 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval after a failed lookup, as when the Ozone Manager lacks the method or does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// For how long a gateway that does not run is expected back, as from a restart.
+const ABSENCE_MS_MAX: u64 = 600_000;
+
+/// The next gateways in the order of the addresses.
+#[derive(Clone, Default)]
+struct Successors {
+    running: Option<Advertisement>,
+    absent: Option<Advertisement>,
+}
+
+/// The gateways with a data port and the same root.
+pub(super) struct Listed {
+    pub running: Vec<Advertisement>,
+    /// Those that have stopped or fallen silent recently.
+    absent: Vec<Advertisement>,
+    /// The number of all gateways of any kind.
+    count: usize,
+}
 
 pub struct Peers {
     users: Arc<Users>,
     own: Mutex<Advertisement>,
-    /// The last successor that was found, and the time of the next lookup.
-    successor: tokio::sync::Mutex<(Option<Advertisement>, Instant)>,
+    /// The result of the last lookup, and the time of the next.
+    successors: tokio::sync::Mutex<(Successors, Instant)>,
 }
 
 impl Peers {
     pub fn new(users: Arc<Users>) -> Self {
-        Self { users, own: Mutex::default(), successor: (None, Instant::now()).into() }
+        Self {
+            users,
+            own: Mutex::default(),
+            successors: (Successors::default(), Instant::now()).into(),
+        }
     }
 
     /// Encodes this gateway's advertisement. In a secure cluster it is signed, since clients send data and tokens to a peer.
@@ -46,22 +68,45 @@ impl Peers {
 
     /// Returns the next running gateway with the same root, in the order of their addresses. Its host is empty if it runs on this gateway's host.
     pub async fn successor(&self) -> Option<Advertisement> {
+        self.successors().await.running
+    }
+
+    /// Like [`Self::successor`], but never from an earlier lookup, which may have missed a gateway that has just started.
+    pub async fn current_successor(&self) -> Option<Advertisement> {
+        self.successors.lock().await.1 = Instant::now();
+        self.successor().await
+    }
+
+    /// Returns the next gateway that does not run now, but is expected back.
+    pub async fn absent_successor(&self) -> Option<Advertisement> {
+        self.successors().await.absent
+    }
+
+    async fn successors(&self) -> Successors {
         // A call that arrives during a lookup waits for it. A block without a peer would be lost with this gateway.
-        let (successor, due) = &mut *self.successor.lock().await;
+        let (successors, due) = &mut *self.successors.lock().await;
         if *due <= Instant::now() {
-            let found = running(&self.users).await;
+            let found = list(&self.users).await;
             *due = Instant::now() + RETRY_INTERVAL;
-            let Some((running, count)) = found else { return successor.clone() };
-            let own = self.own.lock().clone();
-            let order = |it: &Advertisement| (it.host.clone(), it.data_port);
-            // An Ozone Manager forwards a writer's calls only to gateways in datanodes, so the peer of such a gateway must be in a datanode too.
-            let suits = |it: &Advertisement| own.datanode.is_none() || it.datanode.is_some();
-            let peers = running.into_iter().filter(|it| order(it) != order(&own) && suits(it));
-            let mut next = peers.min_by_key(|it| (order(it) < order(&own), order(it)));
-            next.iter_mut().filter(|it| it.host == own.host).for_each(|it| it.host.clear());
-            (*successor, *due) = (next, Instant::now() + REFRESH_INTERVAL * count.max(1) as u32);
+            let Some(Listed { running, absent, count }) = found else { return successors.clone() };
+            *successors =
+                Successors { running: self.next_of(running), absent: self.next_of(absent) };
+            *due = Instant::now() + REFRESH_INTERVAL * count.max(1) as u32;
         }
-        successor.clone()
+        successors.clone()
+    }
+
+    fn next_of(&self, gateways: Vec<Advertisement>) -> Option<Advertisement> {
+        let own = self.own.lock().clone();
+        let order = |it: &Advertisement| (it.host.clone(), it.data_port);
+        // An Ozone Manager forwards a writer's calls only to gateways in datanodes, so the peer of such a gateway must be in a datanode too.
+        let suits = |it: &Advertisement| own.datanode.is_none() || it.datanode.is_some();
+        let peers = gateways.into_iter().filter(|it| order(it) != order(&own) && suits(it));
+        let mut next = peers.min_by_key(|it| (order(it) < order(&own), order(it)))?;
+        if next.host == own.host {
+            next.host.clear();
+        }
+        Some(next)
     }
 }
 
@@ -69,13 +114,21 @@ fn root(users: &Users) -> Option<String> {
     users.view.root.as_ref().map(|(volume, bucket)| format!("/{volume}/{bucket}"))
 }
 
-/// The running gateways with a data port and the same root, and the number of all gateways. `None` if the lookup fails.
-pub(super) async fn running(users: &Users) -> Option<(Vec<Advertisement>, usize)> {
+/// Asks the Ozone Manager for the gateways. `None` if the lookup fails.
+pub(super) async fn list(users: &Users) -> Option<Listed> {
     let all =
         timeout(LOOKUP_TIMEOUT, Box::pin(users.client.om().list_gateways())).await.ok()?.ok()?;
-    let running = all.iter().filter(|it| it.kind() == Kind::Hdfs && it.is_running());
-    let (verified, root) = (running.filter_map(|it| verify(users, &it.advertisement)), root(users));
-    Some((verified.filter(|it| it.root == root).collect(), all.len()))
+    let root = root(users);
+    let advertised = |is_wanted: fn(&Gateway) -> bool| {
+        let wanted = all.iter().filter(|it| it.kind() == Kind::Hdfs && is_wanted(it));
+        let verified = wanted.filter_map(|it| verify(users, &it.advertisement));
+        verified.filter(|it| it.root == root).collect()
+    };
+    Some(Listed {
+        running: advertised(Gateway::is_running),
+        absent: advertised(|it| !it.is_running() && it.silence_ms <= ABSENCE_MS_MAX),
+        count: all.len(),
+    })
 }
 
 fn verify(users: &Users, bytes: &[u8]) -> Option<Advertisement> {
@@ -87,8 +140,6 @@ fn verify(users: &Users, bytes: &[u8]) -> Option<Advertisement> {
 
 #[cfg(test)]
 mod tests {
-    use om_proto::gateways::Gateway;
-
     use super::*;
     use crate::fake_cluster::{ADDRESS, FakeCluster};
     use crate::ports::DataPorts;
@@ -116,6 +167,27 @@ mod tests {
             successors.push(peers.successor().await.unwrap().host);
         }
         assert_eq!(successors, ["c", "c", "a", "a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stopped_gateway_is_expected_back_for_a_while() {
+        let cluster = FakeCluster::default();
+        let [peers, _other] = ["a", "b"].map(|host| start(&cluster, host, None));
+        cluster.lock().gateways[1].is_stopped = true;
+        assert_eq!(peers.successor().await, None);
+        assert_eq!(peers.absent_successor().await.unwrap().host, "b");
+        cluster.lock().gateways[1].silence_ms = ABSENCE_MS_MAX + 1;
+        assert_eq!(peers.current_successor().await, None);
+        assert_eq!(peers.absent_successor().await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_current_successor_may_have_started_since_the_last_lookup() {
+        let cluster = FakeCluster::default();
+        let peers = start(&cluster, "a", None);
+        assert_eq!(peers.successor().await, None);
+        start(&cluster, "b", None);
+        assert_eq!(peers.current_successor().await.unwrap().host, "b");
     }
 
     #[tokio::test(start_paused = true)]
