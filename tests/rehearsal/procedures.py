@@ -36,15 +36,16 @@ class Operator:
                 self.timeline.violate("fsck", f"{when}: {problem}")
 
     def restart(self, step: str, name: str, program: pathlib.Path) -> None:
-        site, is_gateway = self.site, name in S3_GATEWAYS + HDFS_GATEWAYS
-        delay = hdfs_failover if name in HDFS_GATEWAYS else waiting() if is_gateway else one_away(site, [name])
-        # Open files survive their gateway only if both gateways run this release.
-        breaks_files = name in HDFS_GATEWAYS and any(site.programs[it] != self.new for it in HDFS_GATEWAYS)
-        with self.timeline.event(step, name, delay, (HDFS,) if breaks_files else ()):
+        site, is_gateway = self.site, name in [*S3_GATEWAYS, *HDFS_GATEWAYS, NBD]
+        delays = {NBD: waiting(BLOCK)} | dict.fromkeys(HDFS_GATEWAYS, hdfs_failover) | dict.fromkeys(S3_GATEWAYS, waiting())
+        # A gateway of the last release can fail the files that it has opened while its peer was down.
+        breaks_files = name in HDFS_GATEWAYS and site.programs[name] != self.new
+        with self.timeline.event(step, name, delays.get(name) or one_away(site, [name]), (HDFS,) if breaks_files else ()):
             with site.balancer.drained(name) if name in S3_GATEWAYS else contextlib.nullcontext():
                 site.down(name)
-                # Clients must make progress while the daemon is down, not just wait for its return.
-                self.load.await_progress()
+                # Clients must make progress while the daemon is down, not just wait for its return. The guest has only one server.
+                if name != NBD:
+                    self.load.await_progress()
                 site.programs[name] = program
                 site.up(name)
                 if is_gateway and program != self.new:
@@ -54,8 +55,8 @@ class Operator:
             time.sleep(HEARTBEAT_SECONDS if name in site.datanodes and program != self.new else 0)
 
     def roll(self, step: str, program: pathlib.Path) -> None:
-        """Restarts the daemons with `program`, except the NBD server, which has to wait for the finalization."""
-        order = [name for name in self.site.programs if name != NBD]
+        """Restarts the daemons with `program`."""
+        order = list(self.site.programs)
         self.await_health()
         for name in order if program == self.new else reversed(order):
             self.restart(step, name, program)
@@ -66,19 +67,10 @@ class Operator:
                 self.timeline.violate("finalization", f"{status} after the {step}")
 
     def finalize(self) -> None:
-        site, disk = self.site, self.load.disk
         with self.timeline.event("finalization", "the OMs", waiting()):
             self.follow("Finalize", 1)
             self.is_finalized = True
             self.await_health()
-        with self.timeline.event("upgrade", NBD, waiting()), disk.busy:
-            disk.shut_down()
-            site.down(NBD)
-            site.programs[NBD] = self.new
-            site.up(NBD)
-            site.until(f"{NBD} is back", lambda: self.follow("Upgrade", daemon=NBD))
-            disk.boot()
-        self.await_health()
         self.verify("after the finalization")
 
     def rebuild(self) -> None:
