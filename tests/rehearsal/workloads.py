@@ -140,6 +140,9 @@ class Log(Worker):
             self.files.popleft()
 
     def read_file(self, name: str) -> None:
+        # When their leader stops, the datanodes of 120c659a can report an open file without its last hsync.
+        if name not in self.closed and any(self.site.programs[it] != self.site.options.binary for it in self.site.datanodes):
+            return
         # A Java reader may miss the latest hsyncs (docs/operate/failures.md, "Open files").
         self.read(self.random.choice(EVERY_INTERFACE) if name in self.closed else HDFS, name)
 
