@@ -87,6 +87,8 @@ impl<'a> Failover<'a> {
                 if self.denied >= self.count {
                     return Next::Fail;
                 }
+                // Whatever this OM was waiting for is over, such as SCM's answer about a token's key. The next one may need only a moment.
+                self.waits = 0;
             }
             _ => {}
         }
@@ -220,6 +222,16 @@ mod tests {
         assert_eq!(failover.on(Outcome::NotReady), Next::Retry { wait: WAIT_MIN });
         assert_eq!(failover.on(Outcome::NotReady), Next::Retry { wait: WAIT_MIN * 2 });
         assert_eq!(failover.target(), 1);
+    }
+
+    #[test]
+    fn the_waits_begin_short_again_after_an_om_has_denied_the_call() {
+        let settings = settings();
+        let mut failover = Failover::new(3, 0, &settings);
+        for outcome in [Outcome::NotReady, Outcome::NotReady, Outcome::Denied] {
+            failover.on(outcome);
+        }
+        assert_eq!(failover.on(Outcome::NotReady), Next::Retry { wait: WAIT_MIN });
     }
 
     #[test]
