@@ -93,7 +93,7 @@ def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, no
 @pytest.mark.virtual
 def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = cloned(deployed(clusters))
-    cluster.expect_errors("rejected this one as a duplicate")
+    cluster.expect_errors("rejected this one as a duplicate", f"^{CLONE}: .*{logs.STALE_LOG}")
     cluster.up(ORIGINAL)
     cluster.await_ready(ORIGINAL)
     cluster.network.set_connected(machine_of(ORIGINAL), False)
