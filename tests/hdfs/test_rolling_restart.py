@@ -13,13 +13,19 @@ from tests.harness.ports import free_ports
 HSYNC_SECONDS_MAX = 30
 
 
+def await_heartbeats(cluster: Ozonide, *ports: int) -> None:
+    def running() -> set[int]:
+        gateways = json.loads(cluster.admin.attempt("admin", "status", "--json").stdout)["gateways"]
+        return {int(it["address"].rpartition(":")[2]) for it in gateways if it["state"] == "UP"}
+
+    cluster.wait_for("the gateways' heartbeats", lambda: running() >= set(ports))
+
+
 def test_hdfs_native_writes_on_through_a_restart_of_three_gateways(clusters: Clusters, python: pathlib.Path) -> None:
     cluster, first, written = clusters.start(Ozonide(clusters.binary, clusters.root, {}, [])), free_ports(6), []
     ports = {"a": first, "b": first + 2, "c": first + 4}
     addresses = {name: start_gateway(cluster, name, port=port) for name, port in ports.items()}
-    cluster.wait_for(
-        "the gateways' heartbeats", lambda: all(str(it) in cluster.admin.attempt("admin", "status", "--json").stdout for it in ports.values())
-    )
+    await_heartbeats(cluster, *ports.values())
     # The data go to the gateways in the order of their addresses. The client gets another order, so that its calls go elsewhere.
     command = [str(python), "-B", str(pathlib.Path(__file__).with_name("native_log.py")), *(addresses[name] for name in "acb")]
     writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -48,13 +54,9 @@ def test_a_block_that_began_while_the_peer_was_down_survives_the_next_restart(cl
     cluster, first = clusters.start(Ozonide(clusters.binary, clusters.root, {}, [])), free_ports(4)
     ports = {"a": first, "b": first + 2}
 
-    def running() -> list[str]:
-        gateways = json.loads(cluster.admin.attempt("admin", "status", "--json").stdout)["gateways"]
-        return [it["address"] for it in gateways if it["state"] == "UP"]
-
     def start(name: str) -> str:
         address = start_gateway(cluster, name, port=ports[name])
-        cluster.wait_for(f"the heartbeat of {name}", lambda: any(it.endswith(f":{ports[name]}") for it in running()))
+        await_heartbeats(cluster, ports[name])
         return address
 
     settings = {f"dfs.namenode.rpc-address.prod.{name}": start(name) for name in ports} | {
