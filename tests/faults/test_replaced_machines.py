@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import signal
 import time
+from collections.abc import Callable
 
 import pytest
 
@@ -108,6 +109,21 @@ def test_a_started_datanode_is_ready_only_when_it_has_rejoined_its_pipelines(clu
     assert cluster.readiness("dn1")["ready"], "the others may be down for good"
     cluster.up("dn2", "dn3")
     cluster.verify()
+
+
+@pytest.mark.parametrize("away", [[], ["dn1"]], ids=["alone", "while-another-is-down"])
+def test_writes_outlast_a_datanode_that_returns_without_its_disks(clusters: Clusters, note: Callable[[str], None], away: list[str]) -> None:
+    """SCM offers the pipelines of its former id until that has missed a heartbeat."""
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.crash(*away)
+    cluster.wipe("dn3")
+    cluster.up("dn3")
+    cluster.await_ready("dn3")
+    seconds = seconds_of(lambda: cluster.objects.put(SIZES))
+    assert away or seconds < 2
+    cluster.up(*away)
+    cluster.await_ready(*away)
+    note(f"written after {seconds:.1f} s; {cluster.objects.verify()}")
 
 
 def test_a_replaced_scm_takes_the_place_of_a_member_with_another_spelling(clusters: Clusters) -> None:

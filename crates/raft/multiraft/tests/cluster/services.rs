@@ -346,6 +346,24 @@ async fn our_client_names_the_dead_when_no_majority_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn our_client_passes_over_a_member_without_the_group_while_the_others_are_a_majority() {
+    let root = tempfile::tempdir().unwrap();
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
+    let write = async || client(&peers, Some("a")).write(Bytes::from_static(b"first")).await;
+    nodes[0].raft.remove_group(GROUP).await.unwrap();
+    write().await.unwrap();
+    nodes[1].raft.shutdown().await;
+    let failed = write().await;
+    assert!(matches!(&failed, Err(ClientError::NoMajority(dead)) if *dead == ["b"]), "{failed:?}");
+    nodes[2].raft.remove_group(GROUP).await.unwrap();
+    let gone = write().await;
+    assert!(matches!(gone, Err(ClientError::GroupMismatch(_))), "{gone:?}");
+    for node in [&nodes[0], &nodes[2]] {
+        node.raft.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn our_client_fails_at_once_when_the_group_is_gone() {
     let root = tempfile::tempdir().unwrap();
     let (nodes, peers) = start_group(root.path(), &["one"]).await;

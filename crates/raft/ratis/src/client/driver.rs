@@ -7,7 +7,7 @@
 //! | stream broken, AlreadyClosed, no answer in time | again at the next peer after a pause |
 //! | no answer for a moment, and another member leads | again at that member |
 //! | StateMachine | only this request fails |
-//! | GroupMismatch | everything fails: the pipeline is gone |
+//! | GroupMismatch | again at the next peer; everything fails if the others are no quorum |
 //! | NotLeader names a member whose certificate was rejected | everything fails |
 //! | nothing succeeds for a moment, and the leader or most members take no connection | everything fails |
 //!
@@ -121,6 +121,8 @@ pub(crate) struct Driver {
     last_failure: String,
     /// Members that could not be reached since any of them answered last, and since when.
     unreachable: HashSet<Bytes>,
+    /// The members that lack the group according to the present search, as after the loss of their disks.
+    without_group: HashSet<Bytes>,
     /// The members whose certificate the present search has rejected, with the error.
     untrusted: HashMap<Bytes, String>,
     unreachable_since: Option<Instant>,
@@ -173,6 +175,7 @@ impl Driver {
             search: None,
             last_failure: "no server was contacted yet".to_owned(),
             unreachable: HashSet::new(),
+            without_group: HashSet::new(),
             untrusted: HashMap::new(),
             unreachable_since: None,
             leaderless_since: None,
@@ -411,7 +414,11 @@ impl Driver {
         }
         match Exception::from_status(status) {
             Some(Exception::GroupMismatch(message)) => {
-                self.fail_all(&ClientError::GroupMismatch(message));
+                self.without_group.extend(self.peers.get(self.target).map(|it| it.id.clone()));
+                match self.has_quorum_without(&[]) {
+                    true => self.retry(RetryReason::Unreachable, message),
+                    false => self.fail_all(&ClientError::GroupMismatch(message)),
+                }
             }
             Some(
                 exception @ (Exception::ResourceUnavailable(_) | Exception::ServerNotReady(_)),
@@ -473,6 +480,7 @@ impl Driver {
 
     /// Ends the search for a leader, and its timeouts.
     fn found_leader(&mut self) {
+        self.without_group.clear();
         self.untrusted.clear();
         self.search = None;
         self.silences = 0;
@@ -599,7 +607,14 @@ impl Driver {
             let _ = watch.reply.send(Err(error.clone()));
         }
         self.give_up_streams(error.to_string());
+        self.without_group.clear();
         (self.liveness_probe_due, self.liveness_probe) = (None, None);
+    }
+
+    /// Whether a majority is left without the `absent` members and those that lack the group.
+    fn has_quorum_without(&self, absent: &[Bytes]) -> bool {
+        let is_left = |id| !absent.contains(id) && !self.without_group.contains(id);
+        2 * self.peers.iter().filter(|peer| is_left(&peer.id)).count() > self.peers.len()
     }
 
     /// The other members still follow a leader that only this client rejects, so no election would end the wait.
@@ -615,7 +630,7 @@ impl Driver {
     /// has no successor yet. The other members may still reach it.
     fn called(&mut self, Unreachable { all: absent, silent }: Unreachable) {
         self.liveness_probe = None;
-        let has_quorum = 2 * absent.len() < self.peers.len();
+        let has_quorum = self.has_quorum_without(&absent);
         if has_quorum && !self.peers.get(self.target).is_some_and(|it| silent.contains(&it.id)) {
             return;
         }

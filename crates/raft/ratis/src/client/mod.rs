@@ -109,7 +109,7 @@ pub enum ClientError {
         /// The commit index of each peer.
         commits: Vec<CommitInfoProto>,
     },
-    /// The group is gone: use another pipeline.
+    /// Too few members have the group: use another pipeline.
     #[error("the Raft group no longer exists: {0}")]
     GroupMismatch(String),
     /// The listed members are unreachable and the rest are no quorum. Use another pipeline.
