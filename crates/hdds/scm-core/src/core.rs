@@ -231,6 +231,7 @@ impl Core {
         self.leader_term = Some(term);
         self.waits.become_leader(now);
         self.drop_leader_state();
+        self.pass_earlier_local_ids(now);
         self.nodes.count_all();
         // A grace period goes on where it was, or frequent failovers would keep containers from closing, and their space from being freed.
         let wall = self.ledger.wall(now);

@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, lost_ids};
 
+use crate::ledger::load::local_id_start;
 use crate::ledger::sequence;
-use crate::{Core, ReplicatedCall};
+use crate::{Core, Millis, ReplicatedCall};
+
+/// A rate of block allocations that no cluster sustains.
+pub(crate) const LOCAL_IDS_PER_SECOND_MAX: u64 = 10_000_000;
 
 /// Batches of ids that this leader owns. A new leader starts with none.
 #[derive(Default)]
@@ -84,6 +88,17 @@ impl IdStock {
 }
 
 impl Core {
+    /// Makes the local ids continue from the time of day. Nothing shows that `scm.db` was restored from a disk snapshot while its
+    /// containers are still open, and a block with a reused id would overwrite an acknowledged one.
+    pub(crate) fn pass_earlier_local_ids(&mut self, now: Millis) {
+        if self.ledger.first_container().is_some() {
+            let now_ms = self.ledger.wall(now);
+            let start = local_id_start(now_ms).cast_unsigned();
+            let last = lost_ids::skip(0, start, LOCAL_IDS_PER_SECOND_MAX, now_ms);
+            self.ids.pass(sequence::LOCAL_ID, last.cast_signed());
+        }
+    }
+
     /// Returns the next id of a sequence; `None` until a batch is reserved. The next batch is
     /// proposed when a quarter is left, so that steady allocation never waits for the Raft log.
     pub fn next_id(&mut self, name: &str) -> Option<i64> {

@@ -15,4 +15,5 @@ mod tests;
 pub use allocate::{AllocatedBlock, Allocation, BlockRequest};
 pub use deletion::{DeletedKeyBlock, Deletion};
 pub use ids::IdStock;
+pub(crate) use ids::LOCAL_IDS_PER_SECOND_MAX;
 pub use stats::{DatanodeDeletionStats, DeletionStats};

@@ -126,6 +126,18 @@ fn a_new_leader_skips_what_the_old_one_had_in_stock() {
 }
 
 #[test]
+fn a_leader_whose_tables_have_gone_back_in_time_reuses_no_local_id() {
+    let [original, restored] = [0, 60_000].map(|later_ms| {
+        let mut world = World::ready(3);
+        world.allocate(1);
+        world.core.ledger.wall_ahead_ms = later_ms;
+        world.core.become_leader(2, world.now);
+        world.allocate(2_000).iter().map(|block| block.local).collect::<Vec<_>>()
+    });
+    assert!(original.last() < restored.first(), "{:?} {:?}", original.last(), restored.first());
+}
+
+#[test]
 fn a_container_that_is_gone_comes_back_only_from_deletion() {
     let mut world = World::ready(3);
     let id = world.container();

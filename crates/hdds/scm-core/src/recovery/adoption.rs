@@ -21,6 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use super::OWN_HOLD;
+use crate::block::LOCAL_IDS_PER_SECOND_MAX;
 use crate::ledger::load::local_id_start;
 use crate::ledger::{Container, sequence};
 use crate::{Core, Ledger, Millis, Rejection, ReplicatedCall, convert};
@@ -39,7 +40,7 @@ const USUAL_CODES: [(u32, u32); 3] = [(3, 2), (6, 3), (10, 4)];
 /// For each id sequence, an allocation rate that no cluster sustains. It determines how many ids
 /// are skipped after a restore.
 const IDS_PER_SECOND_MAX: [(&str, u64); 4] = [
-    (sequence::LOCAL_ID, 10_000_000),
+    (sequence::LOCAL_ID, LOCAL_IDS_PER_SECOND_MAX),
     (sequence::DELETED_TRANSACTION_ID, 100_000),
     (sequence::CONTAINER_ID, 100),
     (sequence::CERTIFICATE_ID, 10),
