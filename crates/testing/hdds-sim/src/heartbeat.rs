@@ -130,7 +130,7 @@ impl World {
             tracing::info!(scm, ?commands, "FAULT: the response to a heartbeat is lost");
             return mailbox.put_back(mail);
         }
-        process.leadership.heard(answer.term);
+        process.leadership.heard(&scm, answer.term, &answer.commands);
         let (reregister, commands): (Vec<_>, Vec<_>) = answer
             .commands
             .into_iter()

@@ -340,7 +340,7 @@ impl Endpoint {
         if self.passive {
             return Ok(true);
         }
-        self.node.leadership.heard(response.term);
+        self.node.leadership.heard(self.client.address(), response.term, &response.commands);
         let reregister =
             |command: &ScmCommandProto| command.command_type() == Type::ReregisterCommand;
         let registered = !response.commands.iter().any(reregister);
