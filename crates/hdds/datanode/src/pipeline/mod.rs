@@ -157,7 +157,7 @@ impl StateMachines for Pipelines {
     }
 
     fn is_stale(&self, group: GroupId, next: u64) -> bool {
-        self.reported.missing_commit(group, next).is_some()
+        self.missing_commit(group, next).is_some()
     }
 
     fn drain(
@@ -170,7 +170,7 @@ impl StateMachines for Pipelines {
         let machine = self.machine(group, directory);
         let after_snapshot = machine.durable().map_or(0, |at| at.index + 1);
         let next = log.map(|log| log.next().max(after_snapshot));
-        let missing = next.and_then(|next| self.reported.missing_commit(group, next));
+        let missing = next.and_then(|next| self.missing_commit(group, next));
         if let Some(index) = missing {
             tracing::error!(
                 pipeline = %group,
