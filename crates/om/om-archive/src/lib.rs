@@ -51,7 +51,7 @@ mod schemas {
 pub use blocks::{Blocks, Listing, NewBlock, Stored, Unsupported};
 pub use format::{BlockRef, Extent, Notes, Point};
 pub use hdds::{Hdds, HddsSettings, Tokens};
-pub use read::{Coverage, Fetched, Progress, Reader, StreamSummary, Target, Wanted};
+pub use read::{Coverage, Fetched, Furthest, Progress, Reader, StreamSummary, Target, Wanted};
 pub use recovery_points::{History, RecoveryPoints};
 pub use seal::Keys;
 pub use write::{

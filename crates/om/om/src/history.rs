@@ -75,7 +75,7 @@ pub(crate) struct History {
     pub protections: ProtectionRecord,
     /// Whether this OM was restored with `--inspect`, and so rejects writes.
     pub is_read_only: bool,
-    /// Cancelled when another epoch has replaced this one.
+    /// Cancelled by [`Self::stop`].
     pub superseded: CancellationToken,
 }
 
@@ -227,7 +227,11 @@ impl History {
                 self.protections.update(&response.state).await;
                 announced.is_on_hold = response.standing() != Standing::Current;
                 if response.standing() == Standing::Superseded {
-                    self.stop_superseded(&epoch).await;
+                    let Epoch { number, service, .. } = &epoch;
+                    self.stop(format!(
+                        "its epoch {number} of {service} was replaced by a restore or recovery"
+                    ))
+                    .await;
                 } else {
                     announced.undescribed = response.undescribed_containers;
                 }
@@ -272,11 +276,8 @@ impl History {
         written.await?.with_context(|| format!("failed to write {RELEASED_FILE}"))
     }
 
-    async fn stop_superseded(&self, epoch: &Epoch) {
-        let reason = format!(
-            "its epoch {} of {} was replaced by a restore or recovery",
-            epoch.number, epoch.service
-        );
+    /// Stops this OM, whose state is not the latest of its service, and keeps it from starting until it is restored.
+    pub async fn stop(&self, reason: String) {
         tracing::error!("this Ozone Manager stops: {reason}");
         let directory = self.settings.directory.clone();
         let noted = tasks::spawn_blocking(move || removed::note(&directory, "om", &reason));

@@ -225,7 +225,7 @@ impl Om {
         })
     }
 
-    /// Ends when this Ozone Manager was removed from its service, or its epoch was superseded: shut it down then.
+    /// Ends when this Ozone Manager was removed from its service, or its state was superseded: shut it down then.
     pub async fn removed(&self) {
         self.service.history.superseded.run_until_cancelled(self.machine.removal()).await;
     }

@@ -57,6 +57,16 @@ pub struct StreamSummary {
     pub problem: Option<String>,
 }
 
+/// How far the chains of an archive reach.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Furthest {
+    /// The state with the highest log index, if there is one.
+    pub state: Option<Point>,
+    /// Whether all blocks were listed and read, so that no further state can turn up.
+    pub is_final: bool,
+}
+
 /// The last wanted state of a chain.
 pub(super) struct Candidate<'a> {
     chain: Chain<'a>,
@@ -159,6 +169,19 @@ impl Reader {
             });
         }
         Ok((streams, catalog.listing.other_services.iter().cloned().collect()))
+    }
+
+    /// The furthest state of an epoch among those that were reached at `since_ms` or later.
+    pub(crate) async fn furthest(&self, epoch: u64, since_ms: u64) -> anyhow::Result<Furthest> {
+        let catalog = self.catalog().await?;
+        let wanted = Wanted { epoch: Some(epoch), ..Wanted::default() };
+        let candidates = self.candidates(&catalog, &wanted).await;
+        let authentic = candidates.iter().filter(|it| !catalog.lacks_key(it.last.label));
+        Ok(Furthest {
+            state: authentic.map(|it| it.end).find(|end| end.time_ms >= since_ms),
+            is_final: catalog.listing.unlisted.is_empty()
+                && candidates.iter().all(|it| it.unread.is_none()),
+        })
     }
 
     /// The last wanted state of each chain, ordered so that the one that reaches furthest comes first.

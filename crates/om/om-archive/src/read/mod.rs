@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ozone_daemon::tasks;
 use prost::Message;
 
-pub use choice::{StreamSummary, Wanted};
+pub use choice::{Furthest, StreamSummary, Wanted};
 pub use fetch::{Fetched, Progress, Target};
 pub use later::Coverage;
 

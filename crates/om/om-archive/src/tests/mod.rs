@@ -158,6 +158,29 @@ async fn a_rolled_back_disk_does_not_rely_on_blocks_whose_deletion_is_queued() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn later_states_are_found_after_a_rollback_but_not_by_a_new_database() {
+    let (service, mut om) = archived(Duration::ZERO).await;
+    let furthest = async |om: &Om| om.archiver.furthest().await.unwrap().state.unwrap().index;
+    let journal = fs::read(om.disk.lock().journal()).unwrap();
+    let sequence = om.disk.lock().sequence;
+    advance(&om, 560).await;
+    sleep(SETTLED).await;
+    let roll_back = |disk: &mut service::Disk| {
+        (disk.index, disk.sequence) = (480, sequence);
+        fs::write(disk.journal(), journal).unwrap();
+    };
+    service.restart(&mut om, roll_back).await;
+    assert_eq!(furthest(&om).await, 560);
+
+    om.kill().await;
+    let mut empty = service.start("om1", 0, 0);
+    advance(&empty, 100).await;
+    sleep(SETTLED).await;
+    service.restart(&mut empty, |_| ()).await;
+    assert_eq!(furthest(&empty).await, 100);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_log_continues_while_scm_is_down() {
     let (service, om) = archived(Duration::ZERO).await;
     service.cluster.lock().is_scm_down = true;

@@ -38,7 +38,7 @@ pub use unreadable::UnreadableBlocks;
 use crate::blocks::NewBlock;
 pub use crate::format::Identity;
 use crate::format::{Base, FormerService, Label, Notes, Point};
-use crate::read::Reader;
+use crate::read::{Furthest, Reader};
 use crate::recovery_points::{Finder, RecoveryPoints};
 
 /// The Ozone Manager whose database is archived.
@@ -212,6 +212,8 @@ pub struct Archiver {
     shared: watch::Sender<Shared>,
     /// Ends the pause between two appends.
     hurry: Notify,
+    /// The time of the checkpoint that the journal named at the start, or else the time of the start.
+    known_since_ms: u64,
 }
 
 impl Archiver {
@@ -222,7 +224,9 @@ impl Archiver {
         member: Arc<dyn Member>,
         policy: Policy,
     ) -> Self {
-        let shared = Shared { unsound_since_ms: Some((recorder.clock)()), ..Shared::default() };
+        let (now_ms, cursor) = ((recorder.clock)(), recorder.cursor());
+        let shared = Shared { unsound_since_ms: Some(now_ms), ..Shared::default() };
+        let inherited = cursor.base.or(cursor.former_base);
         Self {
             reader,
             recorder,
@@ -230,6 +234,7 @@ impl Archiver {
             policy,
             shared: watch::Sender::new(shared),
             hurry: Notify::new(),
+            known_since_ms: inherited.map_or(now_ms, |base| base.until.time_ms),
         }
     }
 
@@ -257,6 +262,16 @@ impl Archiver {
     pub fn restorable_index(&self) -> Option<u64> {
         let (shared, cursor) = (self.shared.borrow(), self.recorder.cursor());
         (shared.sound_stream == Some(cursor.stream)).then_some(cursor.archived.index)
+    }
+
+    /// The furthest state that any member has archived in this epoch. States from before this database are left out, since an operator
+    /// may have begun an empty namespace on purpose.
+    ///
+    /// # Errors
+    /// SCM failed.
+    #[compile_once]
+    pub async fn furthest(&self) -> anyhow::Result<Furthest> {
+        self.reader.furthest(self.recorder.cursor().writer.epoch, self.known_since_ms).await
     }
 
     /// Lets deletions proceed without the archive until it has caught up. Returns false, and does nothing, if the archive is not stuck.

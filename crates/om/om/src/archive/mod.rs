@@ -9,6 +9,7 @@
 //! | `admin` | the requests of administrators |
 //! | `report` | what `status` and the metrics show |
 //! | `origin` | which state a restore has taken |
+//! | `stale` | stops a leader whose state is older than the archive |
 //! | `fetch` | the archive as a stopped OM's commands read it |
 
 mod admin;
@@ -19,13 +20,14 @@ mod origin;
 mod report;
 pub(crate) mod revoked;
 mod settings;
+mod stale;
 pub(crate) mod survey;
 mod tokens;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use hdds_client::scm::{ScmClient, ScmError};
 use hdds_proto::recovery::{Command, Retain, Sender};
 use om_archive::{Archiver, Hdds, HddsSettings, Reader, Status, Unsupported};
@@ -146,7 +148,7 @@ impl Archive {
             }
         };
         tokio::select! {
-            _ = join(archiver.run(), self.retire_former_service(archiver)) => {}
+            _ = join3(archiver.run(), self.retire_former_service(archiver), self.stop_if_stale(archiver)) => {}
             () = stopping => {}
         }
     }
