@@ -22,6 +22,7 @@ DISK_FULL = ("No space left on device", "Out of space: a container needs", "is o
 VOLUME_FAILED = ("volume (has )?failed", "containers on a failed volume", "has been lost and cannot be recreated")
 CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
 STALE_LOG = "whose raft log is stale"
+STALE_OM = "its state is stale"
 
 
 def _logs(root: pathlib.Path) -> Iterator[tuple[str, list[str]]]:

@@ -57,10 +57,9 @@ class Machines(Separate):
         return "out of safe mode" in self.admin.run("admin", "safemode", "status")
 
     def http_address(self, name: str) -> str:
-        """Of a daemon in an HA cluster."""
         keys = {
-            "o": f"ozone.om.http-address.{SERVICE}.{name}",
-            "s": f"ozone.scm.http-address.{SCM_SERVICE}.{name}",
+            "o": f"ozone.om.http-address.{SERVICE}.{name}" if len(self.oms) > 1 else "ozone.om.http-address",
+            "s": f"ozone.scm.http-address.{SCM_SERVICE}.{name}" if len(self.scms) > 1 else "ozone.scm.http-address",
             "d": "hdds.datanode.http-address",
             "g": "ozone.s3g.webadmin.http-address",
         }

@@ -95,7 +95,7 @@ class Operated(Machines):
                     self.spawn(name, *self.config(name), *words)
                 else:
                     # Without the flag, a restore would also take the machine's other stopped daemon.
-                    flags = [f"--{kind}", *options] if words[:2] == ["repair", "restore"] else []
+                    flags = [it for it in (f"--{kind}", *options) if it not in words] if words[:2] == ["repair", "restore"] else []
                     (execute or self.on)(name, *(values.get(word, word) for word in words), *flags)
 
     def replace(self, *names: str) -> None:
