@@ -1,11 +1,11 @@
 """Datanodes and disks that are added, drained, replaced or restored (docs/operate/datanodes.md and disks.md)."""
 
 import random
-import shutil
 import time
 
 from tests.harness import latency, logs
 from tests.harness.deployed import machine_of
+from tests.harness.disk_snapshot import DiskSnapshot
 from tests.harness.operated import remove
 from tests.lockstep.disk import Disk
 from tests.simulation.catalog import action
@@ -140,26 +140,22 @@ class Datanodes(Procedure):
 
     @action(weight=2)
     def restore_snapshot(self, choice: random.Random) -> None:
-        """Returns the disks of a datanode to a snapshot from some minutes ago, unless keys with replication factor 1 would be lost."""
+        """Returns the disks or the Raft logs of a datanode to a snapshot from some minutes ago, unless keys with replication factor 1 would be lost."""
         site, name = self.site, self.choose_for_long(choice)
         if name in self.second_disks:
             raise Inapplicable
         self.await_replicas()
         self.expect_errors([name], [logs.STALE_LOG])
-        snapshot = site.root / f"snapshot-{self.long_procedures}"
         with self.without("snapshot of the disks", name):
             site.crash(name)
-            for path in site.files(name):
-                (copy := snapshot / path.relative_to(site.data(name))).parent.mkdir(parents=True, exist_ok=True)
-                (shutil.copytree if path.is_dir() else shutil.copy)(path, copy)
+            snapshot = DiskSnapshot(site, choice.choice([site.files(name), site.data(name).glob("hdds/raft-log")]))
             site.up(name)
             self.await_ready(name)
         time.sleep(choice.choice([5, 2 * HEARTBEAT_SECONDS, 300]))
         with self.without("restore of the disks", name):
             site.crash(name)
             if not self.has_single_replicas():
-                remove(site.files(name))
-                shutil.copytree(snapshot, site.data(name), dirs_exist_ok=True)
+                snapshot.restore()
                 site.drives[machine_of(name)].sync()
             site.up(name)
             self.await_ready(name)
