@@ -34,15 +34,17 @@ class Entry:
 
 
 class History:
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, since: str = "HEAD") -> None:
+        """A pass counts if it was on the commit `since`, or on a later one."""
         self.path, self.tree, self.started = path, git("rev-parse", "HEAD^{tree}"), time.time()
+        self.counted = {self.tree, git("rev-parse", f"{since}^{{tree}}"), *git("log", "--format=%T", f"{since}..HEAD").split()}
         self.entries = {name: Entry(**fields) for name, fields in json.loads(path.read_text()).items()} if path.exists() else {}
 
     def __getitem__(self, step: Step) -> Entry:
         return self.entries.get(step.name, Entry())
 
     def has_passed(self, step: Step) -> bool:
-        return self[step].tree == self.tree
+        return self[step].tree in self.counted
 
     def plan(self, steps: Iterable[Step]) -> list[Step]:
         """Orders the steps, and gives each a seed.

@@ -13,7 +13,7 @@ from pathlib import Path
 import gate
 import long_run
 import scheduler
-from history import History
+from history import History, git
 from scheduler import UNAVAILABLE, Result, Step
 
 # The exit code of a long run in which nothing has failed, but steps are left (EX_TEMPFAIL).
@@ -70,7 +70,7 @@ def run_long(steps: list[Step], history: History, logs: Path, again: bool = Fals
         skipped = {result.step.name for result in results if result.verdict == "skipped"}
         states = {step.name: "FAILED" if history[step].failed_seed else "SKIPPED" if step.name in skipped else "not run" for step in left}
         print("\n=== summary", *(f"{states[name]:9}{name}" for name in sorted(states, key=states.__getitem__, reverse=True)), sep="\n")
-        print(f"ci: {len(left)} of {len(steps)} steps have not passed on this commit")
+        print(f"ci: {len(left)} of {len(steps)} steps have not passed")
     return 1 if "FAILED" in states.values() else exit_code(results, is_strict=True) or (UNFINISHED if left else 0)
 
 
@@ -82,9 +82,12 @@ def main() -> int:
     parser.add_argument("--long", action="store_true", help="the long run: every test that has not yet passed on this commit")
     parser.add_argument("--again", action="store_true", help="with --long: also those that have passed, with new seeds")
     parser.add_argument("--minutes", type=float, default=math.inf, metavar="N", help="with --long: start no step after N minutes; 0 only reports")
+    parser.add_argument("--since", default="HEAD", metavar="COMMIT", help="with --long: also count the passes on this commit and on later ones")
     options = parser.parse_args()
-    if not options.long and (options.again or options.minutes != math.inf):
-        parser.error("--again and --minutes need --long")
+    if not options.long and (options.again or options.minutes != math.inf or options.since != "HEAD"):
+        parser.error("--again, --minutes and --since need --long")
+    if options.long and not git("merge-base", options.since, "HEAD"):
+        parser.error(f"no such commit: {options.since}")
 
     steps = long_run.steps(long_run.collect()) if options.long else [*gate.CHECKS, *gate.SUITES]
     matches = str.startswith if options.long else str.__eq__
@@ -102,7 +105,7 @@ def main() -> int:
     if options.long:
         until = time.monotonic() + 60 * options.minutes
         code = run_gate([gate.BUILD], [], logs, is_strict=True) if options.minutes else 0
-        code = code or run_long(steps, History(cache / "long-run.json"), logs, options.again, until)
+        code = code or run_long(steps, History(cache / "long-run.json", options.since), logs, options.again, until)
     else:
         suites = [step for step in gate.SUITES if step in steps]
         checks = [step for step in gate.CHECKS if step in steps or (step == gate.BUILD and suites)]

@@ -26,10 +26,10 @@ class Runs(unittest.TestCase):
         git("add", file)
         git("-c", "user.name=ci", "-c", "user.email=ci@localhost", "-c", "commit.gpgsign=false", "commit", "-m", file)
 
-    def long_run(self, *steps, **options):
+    def long_run(self, *steps, since="HEAD", **options):
         """Returns the exit code, and the words that the steps have appended to `ran`."""
         Path("ran").write_text("")
-        return run_long(list(steps), History(self.root / "history"), self.root, **options), Path("ran").read_text().split()
+        return run_long(list(steps), History(self.root / "history", since), self.root, **options), Path("ran").read_text().split()
 
     def test_a_skip_fails_only_a_strict_gate(self):
         step = Step("a", needs("false", "a tool"))
@@ -54,6 +54,13 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.long_run(*steps), (UNAVAILABLE, ["a"]))
         Path("tool").touch()
         self.assertEqual(self.long_run(*steps), (0, ["b"]))
+
+    def test_earlier_passes_count_only_since_the_named_commit(self):
+        steps = [Step(name, f"echo {name} >>ran") for name in "abc"]
+        for step in steps:
+            self.long_run(step)
+            self.commit(step.name)
+        self.assertEqual(self.long_run(*steps, since="HEAD~2"), (0, ["a"]))
 
     def test_what_covers_the_change_comes_first_and_then_the_oldest_pass(self):
         a, b, c = (Step(name, f"echo {name} >>ran", covers=(name,)) for name in "abc")
