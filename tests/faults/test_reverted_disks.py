@@ -57,6 +57,27 @@ def test_reverted_scms_overwrite_no_block(clusters: Clusters, note: Callable[[st
     note(cluster.verify())
 
 
+def test_containers_that_a_reverted_scm_adopts_close_soon_through_their_pipelines(clusters: Clusters, note: Callable[[str], None]) -> None:
+    """Until then, no lease in them can be recovered."""
+    cluster = clusters.add(Single(clusters.options)).start_with_objects(secure=False)
+    snapshot, known = snapshot_of(cluster, "scm1"), cluster.admin.containers().keys()
+    cluster.await_registration(*cluster.datanodes)
+    cluster.write_to_new_containers()
+    newer = [id for id in cluster.admin.containers().keys() - known if cluster.admin.replicas(id)]
+    cluster.down("scm1")
+    snapshot.restore()
+    cluster.up("scm1")
+
+    def are_closed() -> bool:
+        return {cluster.admin.containers().get(id) for id in newer} == {"CLOSED"}
+
+    cluster.await_problem("deletions: on hold")
+    cluster.until("the adopted containers are closed", are_closed, cluster.replica_states, 45)
+    assert "QuasiClose" not in cluster.log("scm1")
+    cluster.release()
+    note(cluster.verify())
+
+
 def test_datanodes_obey_a_reverted_scm_whose_term_is_lower(clusters: Clusters, note: Callable[[str], None]) -> None:
     cluster = clusters.add(Single(clusters.options)).start_with_objects(secure=False)
     cluster.objects.put(MANY)

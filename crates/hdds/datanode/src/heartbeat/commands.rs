@@ -323,7 +323,9 @@ async fn close_container(
         return;
     }
     let command = command.clone();
-    let group = convert::pipeline_id(&command.pipeline_id).map(|id| id.0);
+    // SCM knows no pipeline of a container that it has adopted. Outside its group, a replica would miss writes that the others acknowledge.
+    let named = convert::pipeline_id(&command.pipeline_id).map(|id| id.0).filter(|id| !id.is_nil());
+    let group = named.or_else(|| container.origin_pipeline().parse().ok());
     let group = group.filter(|group| services.raft.info(*group).is_some());
     let closing = on_disk(node, services, &container, move |services, container| {
         services.dispatcher.close_replica(container, &command, group.is_some())

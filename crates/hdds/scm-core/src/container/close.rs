@@ -73,6 +73,15 @@ impl Core {
         }
     }
 
+    /// Makes the close commands of an adopted container due. SCM does not know its pipeline, so no lease in it can be recovered until it is closed.
+    pub(super) fn end_grace_period_if_adopted(&mut self, id: ContainerId, now: Millis) {
+        if let Some(deadline) = self.leader.closing.get_mut(&id)
+            && self.ledger.container(id).is_some_and(|container| container.pipeline.is_none())
+        {
+            *deadline = now;
+        }
+    }
+
     /// Closes surplus containers when `members` get an additional pipeline. Their existing
     /// pipelines close their fullest containers, down to the new limit. Then all containers get
     /// equal traffic, and disks with equally many containers are equally busy.

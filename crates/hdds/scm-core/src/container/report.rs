@@ -164,6 +164,9 @@ impl Core {
             (None, Some(record)) => self.propose(ReplicatedCall::UpdateContainerInfo(record)),
             (None, None) => {}
         }
+        if state == ReplicaState::Open {
+            self.end_grace_period_if_adopted(container, now);
+        }
         self.copy_is_there(container, index, has_changed, now);
         if is_corruption {
             self.cannot_send(container, index);

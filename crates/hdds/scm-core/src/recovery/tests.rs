@@ -392,6 +392,18 @@ fn a_container_without_keys_is_adopted_only_by_the_release() {
 }
 
 #[test]
+fn an_open_replica_of_an_adopted_container_is_closed_without_a_grace_period() {
+    let (mut world, id) = (World::ready(3), ContainerId(7));
+    let open = || replica(id.0, Wire::Open, 7, 10);
+    world.report(1, open());
+    world.describe(id, "RATIS/THREE", false);
+    world.report(1, open());
+    world.report(1, open());
+    world.core.close_expired_containers(world.now);
+    assert!(kinds(&world.beat_plain(1)).contains(&Type::CloseContainerCommand));
+}
+
+#[test]
 fn an_empty_scm_learns_from_the_keys_that_it_has_lost_its_history() {
     let (mut world, id) = (World::ready(3), ContainerId(7));
     world.report(1, replica(id.0, Wire::Closed, 7, 10));
