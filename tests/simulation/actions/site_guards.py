@@ -85,6 +85,16 @@ class SiteGuards(MeetingFaults):
     @action(weight=2, covers=["fs -mkdir", "CreateDirectory", "fs -put", "sh key put"])
     def create_without_mode(self, choice: random.Random) -> None:
         name, interface = f"new/{next(self.numbers)}", choice.choice(list(MODES))
+        with self.run.within_one_history():
+            try:
+                self.create(name, interface)
+                mode = self.web.query("GET", f"{ROOT}/{name}", "GETFILESTATUS")["FileStatus"]["permission"]
+            except Refused as refusal:
+                raise Violation("bytes: a new entry is refused or lost", f"{name} through {interface}: {refusal}") from None
+        if mode != MODES[interface]:
+            raise Violation("access: a umask has no effect", f"{name} has {mode} after a write through {interface}")
+
+    def create(self, name: str, interface: str) -> None:
         (local := self.site.root / f"{self.NAME}.upload").write_bytes(b"data")
         if interface == "S3":
             self.s3.call("PUT", f"/{BUCKET}/{name}", b"data")
@@ -98,13 +108,6 @@ class SiteGuards(MeetingFaults):
             command(self.run, None, UMASK, "fs", "-put", str(local), f"{ROOT}/{name}")
         else:
             command(self.run, None, UMASK, "fs", "-mkdir", "-p", f"{ROOT}/{name}")
-        try:
-            mode = self.web.query("GET", f"{ROOT}/{name}", "GETFILESTATUS")["FileStatus"]["permission"]
-        except Refused:
-            # A restore of the OM has lost the new entry.
-            raise Inapplicable from None
-        if mode != MODES[interface]:
-            raise Violation("access: a umask has no effect", f"{name} has {mode} after a write through {interface}")
 
     @action(covers=["ChangeInode"])
     def copy_open_file(self, choice: random.Random) -> None:
