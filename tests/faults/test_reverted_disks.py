@@ -10,11 +10,13 @@ from tests.harness.clusters import Clusters
 from tests.harness.disk_snapshot import DiskSnapshot
 from tests.harness.machines import BUCKET
 from tests.harness.operated import MEMBERS_PAGE, SIZES, Operated
+from tests.harness.settings import NO_ARCHIVE
 
 pytestmark = pytest.mark.virtual
 
 # So many blocks reach each open container.
 MANY = SIZES * 20
+SERVICES = {"om": "ozoneManagers", "scm": "scms"}
 
 
 class Single(Operated):
@@ -32,11 +34,7 @@ def await_stale_leader(cluster: Operated, *names: str) -> str:
     """Starts OMs, and returns the one that stops."""
     cluster.expect_errors(f"^om.: .*{logs.STALE_OM}")
     cluster.up(*names)
-    started = {name: cluster.processes.pop(name) for name in names}
-    try:
-        [leader] = cluster.until("the leader stops", lambda: [name for name, process in started.items() if not process.alive()], seconds=30)
-    finally:
-        cluster.processes |= {name: process for name, process in started.items() if process.alive()}
+    leader = cluster.await_exit(*names, seconds=30)
     assert logs.STALE_OM in cluster.on(leader, "om", fails=True)
     return leader
 
@@ -165,4 +163,45 @@ def test_a_reverted_member_catches_up_while_its_peers_run(clusters: Clusters, no
     for other in (name[:-1] + "1", name[:-1] + "2"):
         cluster.restart(other)
         cluster.objects.put(SIZES)
+    note(cluster.verify())
+
+
+@pytest.mark.parametrize("later_terms", [0, 3])
+@pytest.mark.parametrize("lagging_role", ["leader", "follower"])
+@pytest.mark.parametrize("kind", ["om", "scm"])
+def test_a_member_that_returns_with_entries_that_the_majority_has_lost_stops(
+    clusters: Clusters, note: Callable[[str], None], kind: str, lagging_role: str, later_terms: int
+) -> None:
+    """If the lagging member was the leader, both histories go on in the same term. With later terms, the returning member wins the election."""
+    cluster = clusters.add(Operated(clusters.options, NO_ARCHIVE)).start_with_objects(secure=False)
+    reverted = f"{kind}3"
+    snapshot = snapshot_of(cluster, reverted)
+    cluster.await_ready(reverted)
+    leader = cluster.leader(SERVICES[kind])
+    [follower] = {f"{kind}1", f"{kind}2"} - {leader}
+    lagging, returning = (leader, follower) if lagging_role == "leader" else (follower, leader)
+    cluster.down(lagging)
+    earlier = dict(cluster.objects.files)
+    for _ in range(later_terms):
+        cluster.restart(returning, reverted)
+        cluster.leader(SERVICES[kind])
+    cluster.write_to_new_containers()
+    # The lost history is the longer one. Otherwise only the digests of the tables could tell two histories of one term apart.
+    cluster.objects.put(MANY)
+    cluster.down(returning, reverted)
+    snapshot.restore()
+    cluster.up(lagging, reverted)
+    cluster.await_ready(lagging, reverted)
+    if kind == "om":
+        cluster.objects.files = earlier
+    cluster.objects.put(SIZES)
+    cluster.expect_errors(f"^{returning}: .*has diverged from the majority")
+    cluster.up(returning)
+    cluster.await_exit(returning, seconds=30)
+    assert "contradicts committed entries" in cluster.on(returning, kind, fails=True)
+    cluster.objects.put(SIZES)
+    cluster.follow("Replace a member", returning)
+    cluster.replace(returning)
+    if kind == "scm":
+        cluster.release()
     note(cluster.verify())

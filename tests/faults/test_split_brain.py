@@ -78,19 +78,14 @@ def test_former_leaders_stop_after_a_rebuild(clusters, note):
     cluster.objects.put([10_000])
     cluster.expect_errors("^scm[12]: .*this member is suspended: its state is from before a restore or rebuild")
     cluster.up("scm1", "scm2")
-    # The two SCMs are taken out of the checked processes, because one of them is expected to exit.
-    returned = {name: cluster.processes.pop(name) for name in ("scm1", "scm2")}
-    try:
-        (leader,) = cluster.until("their leader stops", lambda: [name for name, process in returned.items() if not process.alive()])
-    finally:
-        cluster.processes |= {name: process for name, process in returned.items() if process.alive()}
+    leader = cluster.await_exit("scm1", "scm2")
     assert "no longer part of its service" in cluster.on(leader, "scm", fails=True), f"{leader} did not explain why it stays down"
     for name in ("om1", "om2"):
         assert "removed from its Raft group" in cluster.on(name, "om"), f"{name} did not explain why it stopped"
     cluster.restart("om3")
     cluster.objects.put([10_000])
     cluster.objects.verify()
-    cluster.down(*returned.keys() - {leader})
+    cluster.down(*{"scm1", "scm2"} - {leader})
     cluster.follow("Replace a member", *former)
     cluster.replace(*former)
     cluster.release()

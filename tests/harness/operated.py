@@ -158,6 +158,15 @@ class Operated(Machines):
     def await_problem(self, *words: str) -> None:
         self.until(f"status says {words}", lambda: any(all(word in it for word in words) for it in self.problems()), self.problems)
 
+    def await_exit(self, *names: str, seconds: float | None = None) -> str:
+        """Waits until one of these daemons has exited, as it is expected to, and returns its name."""
+        watched = {name: self.processes.pop(name) for name in names}
+        try:
+            [exited] = self.until(f"one of {names} exits", lambda: [name for name, it in watched.items() if not it.alive()], seconds=seconds)
+        finally:
+            self.processes |= {name: process for name, process in watched.items() if process.alive()}
+        return exited
+
     def require_no_leader(self, *names: str) -> None:
         """For several election timeouts."""
         self.until("they run", lambda: [self.readiness(name) for name in names])

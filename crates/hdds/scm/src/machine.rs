@@ -386,6 +386,13 @@ impl StateMachine for Machine {
         self.left.send_replace(true);
     }
 
+    fn diverged(&self, reason: &str) {
+        if let Err(error) = ozone_daemon::diverged::note(self.directory(), "scm", reason) {
+            tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");
+        }
+        self.stop(format!("scm.db has diverged from the majority: {reason}"));
+    }
+
     fn failed(&self, reason: &str) {
         tracing::error!(reason, "the Raft log of this SCM failed");
         self.failure.send_replace(Some(reason.to_owned()));

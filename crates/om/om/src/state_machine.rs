@@ -258,6 +258,12 @@ impl StateMachine for OmStateMachine {
         std::process::abort();
     }
 
+    fn diverged(&self, reason: &str) {
+        // What this member has archived stays valid: it was committed, and the others have lost it.
+        crate::ha::agreement::note_divergence(&self.installer.directory, reason);
+        std::process::abort();
+    }
+
     fn left(&self) {
         tracing::info!("this Ozone Manager was removed from its Raft group");
         let reason = "it was decommissioned, or another member was restored or recovered";

@@ -440,6 +440,18 @@ impl Actor {
         self.fail_all_waiters();
     }
 
+    /// Stops the group on this node because the log of a majority contradicts its own.
+    pub fn stop_as_diverged(&mut self) {
+        if self.has_stopped() {
+            return;
+        }
+        let reason = "its Raft log contradicts committed entries of the other members, as after a restore of their disks";
+        tracing::warn!(group = %self.group.id, reason, "this node has diverged from its raft group");
+        self.stop_here(reason);
+        self.group.machine.diverged(reason);
+        self.fail_all_waiters();
+    }
+
     pub fn has_stopped(&self) -> bool {
         self.group.stopped.get().is_some()
     }

@@ -76,9 +76,11 @@ impl Actor {
                 tracing::warn!(group = %self.group.id, peer = ?peer, "raft peer is not responding");
                 self.group.machine.peer_is_slow(peer.as_ref());
             }
-            Effect::Removed => {
-                self.leave();
+            Effect::Removed => self.leave(),
+            Effect::FollowerDiverged(peer) => {
+                tracing::warn!(group = %self.group.id, %peer, "a follower has diverged: it has committed Raft log entries that this leader lacks");
             }
+            Effect::Diverged => self.stop_as_diverged(),
         }
     }
 

@@ -238,6 +238,11 @@ pub trait StateMachine: Send + Sync + 'static {
         self.failed("this node was removed from the group");
     }
 
+    /// Called when the group has stopped on this node because the log of a majority contradicts its own.
+    fn diverged(&self, reason: &str) {
+        self.failed(reason);
+    }
+
     /// Called when a follower, or with `None` the leader, has been unresponsive for the slowness
     /// timeout.
     fn peer_is_slow(&self, peer: Option<&PeerId>) {

@@ -165,4 +165,8 @@ pub enum Effect {
     Slow(Option<PeerId>),
     /// This node has been removed from the Raft group: close the group locally.
     Removed,
+    /// A follower has committed entries that this leader's log lacks. It gets no entries until it is replaced.
+    FollowerDiverged(PeerId),
+    /// The committed entries of a majority contradict this node's log: stop the group locally.
+    Diverged,
 }

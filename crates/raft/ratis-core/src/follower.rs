@@ -206,6 +206,9 @@ impl Core {
         }
         let previous = request.previous_log.as_ref().map(|at| TermIndex::new(at.term, at.index));
         self.hear(request.commit_infos);
+        if request.diverged_at > 0 {
+            self.hear_divergence(request.leader_term, request.diverged_at);
+        }
         let last = match self.append_entries(previous, request.leader_term, request.entries) {
             Ok(last) => last,
             Err(Inconsistent { next }) => {

@@ -303,9 +303,10 @@ impl Core {
         if self.now < peer.retry_at {
             return;
         }
-        if self.needs_snapshot(peer) {
+        let can_follow = peer.diverged_at.is_none();
+        if can_follow && self.needs_snapshot(peer) {
             self.notify_snapshot(id);
-        } else if self.leading().and_then(|leading| self.entries_due(leading, id)).is_none() {
+        } else if can_follow && self.leading().and_then(|it| self.entries_due(it, id)).is_none() {
             self.send_entries(id);
         }
         if self.heartbeat_is_due(id) {
@@ -489,6 +490,7 @@ impl Core {
             initializing: self.peer(id).is_some_and(|peer| !peer.caught_up),
             commit_infos: if gossip { self.commit_infos() } else { Vec::new() },
             lease_requested: self.lease_to_request(),
+            diverged_at: self.divergence_to_announce(id).unwrap_or(0),
             promised_heartbeat: self
                 .settings
                 .promised_heartbeat
@@ -529,11 +531,12 @@ impl Core {
             let sent_at = request.map(|it| it.sent_at).or(heartbeat.map(|it| it.sent_at));
             peer.lease_granted(sent_at, now, reply.lease_granted.into());
         }
+        let first = request.map(|it| it.first).or(heartbeat.and_then(|it| it.first));
         match result {
-            Ok(AppendResult::Success) => self.succeeded(from, reply),
             Ok(AppendResult::NotLeader) => self.rejected(from, reply.term),
+            Ok(_) if self.track_divergence(from, first, reply) => {}
+            Ok(AppendResult::Success) => self.succeeded(from, reply),
             Ok(AppendResult::Inconsistency) => {
-                let first = request.map(|it| it.first).or(heartbeat.and_then(|it| it.first));
                 // A follower lacks a previous entry below its commit index only because it has purged it.
                 let is_purged = first.is_some() && first <= from_wire(reply.follower_commit);
                 if request.is_some() || (heartbeat.is_some() && !is_purged) {

@@ -43,6 +43,7 @@ macro_rules! planted {
 mod commit;
 mod conf;
 mod core;
+mod divergence;
 pub mod early_tick;
 mod effect;
 mod election;

@@ -75,6 +75,8 @@ pub(crate) struct Progress {
     pub(crate) silent_since: Option<Millis>,
     /// Whether the follower's process is believed to be down.
     pub(crate) gone: bool,
+    /// The follower's commit index, if its log up to there contradicts the leader's.
+    pub(crate) diverged_at: Option<u64>,
     pub(crate) pacing: Pacing,
     pub(crate) rejoin: Rejoin,
     pub(crate) write_latency: WriteLatency,
@@ -107,6 +109,7 @@ impl Progress {
             slow_reported: false,
             silent_since: None,
             gone: false,
+            diverged_at: None,
             pacing: Pacing::default(),
             rejoin: Rejoin::default(),
             write_latency: WriteLatency::default(),

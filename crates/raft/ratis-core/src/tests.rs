@@ -1,5 +1,6 @@
 //! Rules of one member, one sentence each.
 
+mod divergence;
 mod early_ticks;
 mod elections;
 mod following;

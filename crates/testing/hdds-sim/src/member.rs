@@ -395,7 +395,11 @@ impl Member {
             Effect::Removed | Effect::ResetLog(_) => {
                 self.break_down("the member cannot follow");
             }
-            Effect::Progress | Effect::Read(..) | Effect::Finished(..) => {}
+            Effect::Diverged => panic!("a member has diverged, although no disk was reverted"),
+            Effect::Progress
+            | Effect::Read(..)
+            | Effect::Finished(..)
+            | Effect::FollowerDiverged(_) => {}
         }
     }
 

@@ -128,7 +128,7 @@ impl Member {
         }
         removed::check(&self.directory, self.daemon)
             .is_err()
-            .then_some("it was removed from its service")
+            .then_some("it was removed from its service, or a later state has superseded it")
     }
 
     /// Checks that all members of the service are stopped.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use multiraft::{GroupId, MultiRaft, StateMachine};
-use ozone_daemon::diverged;
 use ozone_http::PageClient;
 use ozone_http::digests::{Comparison, Other, OzonideMembers};
 use ozone_http::health::Condition;
@@ -50,11 +49,9 @@ pub async fn watch(
             }
         }
     };
-    let Some(reason) = stop.run_until_cancelled(compared).await else { return };
-    if let Err(error) = diverged::note(machine.directory(), "scm", &reason) {
-        tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");
+    if let Some(reason) = stop.run_until_cancelled(compared).await {
+        machine.diverged(&reason);
     }
-    machine.stop(format!("scm.db has diverged from the majority: {reason}"));
 }
 
 /// Removes this SCM from its service once it is suspended as the leader of former members. Their followers would keep sending

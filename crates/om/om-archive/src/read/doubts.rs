@@ -224,9 +224,14 @@ fn newer_at_lower_index(
             && !is_postdated
     };
     let later = candidates.iter().find(is_later)?;
-    Some(format!(
-        "{} is newer than {}, but at a lower log index; choose one with --stream",
-        later.name(),
-        chosen.name()
-    ))
+    let name = chosen.name();
+    Some(match later.last.log.stream == chosen.last.log.stream {
+        true => format!(
+            "{name} has newer changes at a lower log index, as after a restore of a disk snapshot"
+        ),
+        false => format!(
+            "{} is newer than {name}, but at a lower log index; choose one with --stream",
+            later.name()
+        ),
+    })
 }

@@ -1,5 +1,6 @@
 //! Detects divergence between the OMs' databases, and checks that all members can apply a request.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,12 +132,17 @@ pub(crate) async fn watch(
         }
     };
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
-    let noted = diverged::note(&membership.settings.directory, "om", &reason);
+    note_divergence(&membership.settings.directory, &reason);
+    archive.mark_diverged().await;
+    std::process::abort();
+}
+
+/// Keeps the OM in `directory`, which is about to stop, from starting again.
+pub(crate) fn note_divergence(directory: &Path, reason: &str) {
+    let noted = diverged::note(directory, "om", reason);
     tracing::error!(
         ?noted,
         "this Ozone Manager has diverged from the majority and stops: {reason}. Run `ozone repair restore --om`, then \
          `ozone om --bootstrap`"
     );
-    archive.mark_diverged().await;
-    std::process::abort();
 }

@@ -371,7 +371,10 @@ impl Script {
                     sent.campaign = Some(false);
                 }
             }
-            Effect::ResetLog(_) | Effect::InstallSnapshot { .. } | Effect::Removed => {
+            Effect::ResetLog(_)
+            | Effect::InstallSnapshot { .. }
+            | Effect::Removed
+            | Effect::Diverged => {
                 return Err(format!("{node} wants {effect:?}"));
             }
             _ => {}

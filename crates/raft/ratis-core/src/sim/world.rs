@@ -457,7 +457,13 @@ impl World {
     fn perform_one(&mut self, node: usize, effect: Effect) -> Result<(), String> {
         let life = self.nodes[node].life;
         match effect {
-            Effect::SaveVote(_) | Effect::Progress | Effect::Slow(_) => {}
+            Effect::SaveVote(_)
+            | Effect::Progress
+            | Effect::Slow(_)
+            | Effect::FollowerDiverged(_) => {}
+            Effect::Diverged => {
+                return Err(format!("state machine safety: {node} stops as diverged"));
+            }
             Effect::Append(entries) => {
                 self.append(node, entries)?;
             }
