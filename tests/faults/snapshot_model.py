@@ -3,6 +3,7 @@
 import json
 import pathlib
 import random
+import subprocess
 import time
 from collections.abc import Callable
 from typing import Any
@@ -25,6 +26,8 @@ SETTINGS = {
     "hdds.datanode.block.deleting.service.interval": "1s",
     "ozone.scm.close.container.wait.duration": "1s",
 }
+# A Java OM that waits longer for the lock of a snapshot is deadlocked, and is restarted.
+LOCK_SECONDS_MAX, JAVA_RESTARTS_MAX = 10, 5
 LAYOUTS = {"tree": "FILE_SYSTEM_OPTIMIZED", "flat": "OBJECT_STORE"}
 
 Files = dict[str, bytes]
@@ -47,6 +50,10 @@ class Swappable(Separate):
     def start_om(self, name: str, java: bool) -> None:
         self.java = self.java | {name} if java else self.java - {name}
         self.wait_for(name, lambda: listens(self.address_of(name)), self.start_daemon(name))
+
+    def lead(self, name: str) -> None:
+        if len(self.oms) > 1:
+            self.until(f"{name} leads", lambda: self.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
 
     def until(self, what: str, holds: Callable[[], object]) -> None:
         end = time.monotonic() + self.options.patience
@@ -76,7 +83,34 @@ class Swappable(Separate):
     def purge(self, bucket: str, *names: str) -> None:
         for name in names:
             self.admin.run("sh", "snapshot", "delete", bucket, name)
-        self.until(f"{names} of {bucket} are purged", lambda: not {it["name"] for it in self.snapshots(bucket)} & set(names))
+
+        def are_purged() -> bool:
+            return not {it["name"] for it in self.snapshots(bucket)} & set(names)
+
+        def deadlocked() -> list[str]:
+            return [name for name in self.oms if name in self.java and self.is_deadlocked(name)]
+
+        for _ in range(JAVA_RESTARTS_MAX):
+            self.until(f"{names} of {bucket} are purged", lambda: are_purged() or deadlocked())
+            if are_purged():
+                return
+            for name in deadlocked():
+                self.crash(name)
+                self.start_om(name, java=True)
+                self.lead(name)
+        raise AssertionError(f"Java's OM deadlocks at each purge of {names}")
+
+    def is_deadlocked(self, name: str) -> bool:
+        """Java's OM takes the locks of two snapshots in one order to purge one of them, and in the other order to delete directories."""
+
+        def waits() -> bool:
+            stacks = subprocess.run(["jstack", str(self.processes[name].child.pid)], capture_output=True, text=True, check=True).stdout
+            return any("SnapshotDeletingTask" in it and "MultiSnapshotLocks.acquireLock" in it for it in stacks.split("\n\n"))
+
+        if not waits():
+            return False
+        time.sleep(LOCK_SECONDS_MAX)
+        return waits()
 
     def usage(self, bucket: str) -> tuple[int, ...]:
         info = json.loads(self.admin.run("sh", "bucket", "info", bucket))

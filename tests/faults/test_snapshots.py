@@ -121,35 +121,31 @@ def test_followers_keep_the_snapshots_of_a_java_leader(clusters, note):
     """Followers keep the snapshots of a Java leader, serve them when they lead, and reject changes until no Java member is left."""
     clients.require_java()
     cluster = clusters.start(Swappable(clusters.options, oms=3, java=("om1",)))
-
-    def lead(name: str) -> None:
-        cluster.until(f"{name} leads", lambda: cluster.admin.attempt("admin", "om", "transfer", "-n", name).returncode == 0)
-
-    lead("om1")
+    cluster.lead("om1")
     buckets = create_buckets(cluster)
     take(buckets, "s01", "s02", "s03")
     for bucket in buckets:
         bucket.purge("s02")
-    lead("om2")
+    cluster.lead("om2")
     for words in (["create", "s04"], ["delete", "s01"], ["restore", "s01"]):
         done = cluster.admin.attempt("sh", "snapshot", words[0], buckets[0].path, words[1])
         assert done.returncode and "NOT_SUPPORTED_OPERATION" in done.stderr and "Java Ozone" in done.stderr, f"{words} is not rejected: {done}"
     for bucket in buckets:
         bucket.change(CHANGES)
     keys = settle_and_verify(cluster, buckets)
-    lead("om1")
+    cluster.lead("om1")
     keys += settle_and_verify(cluster, buckets)
 
     cluster.down("om1")
     cluster.start_om("om1", java=False)
-    lead("om3")
+    cluster.lead("om3")
     cluster.until("the upgrade is finalized", lambda: cluster.admin.attempt("admin", "om", "finalizeupgrade").returncode == 0)
     cluster.until("snapshots are allowed", lambda: cluster.admin.attempt("sh", "snapshot", "create", buckets[0].path, "probe").returncode == 0)
     take(buckets, "s04")
     for bucket in buckets:
         bucket.purge("s01")
     for name in cluster.oms:
-        lead(name)
+        cluster.lead(name)
         keys += settle_and_verify(cluster, buckets)
     delete_everything(cluster, [bucket.path for bucket in buckets])
     note(f"{keys} keys read")
