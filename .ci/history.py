@@ -1,5 +1,6 @@
 """The last result of each step of the long run on this machine, and the order and seeds that follow from it."""
 
+import fcntl
 import json
 import random
 import subprocess
@@ -38,7 +39,10 @@ class History:
         """A pass counts if it was on the commit `since`, or on a later one."""
         self.path, self.tree, self.started = path, git("rev-parse", "HEAD^{tree}"), time.time()
         self.counted = {self.tree, git("rev-parse", f"{since}^{{tree}}"), *git("log", "--format=%T", f"{since}..HEAD").split()}
-        self.entries = {name: Entry(**fields) for name, fields in json.loads(path.read_text()).items()} if path.exists() else {}
+        self.entries = self.read()
+
+    def read(self) -> dict[str, Entry]:
+        return {name: Entry(**fields) for name, fields in json.loads(self.path.read_text()).items()} if self.path.exists() else {}
 
     def __getitem__(self, step: Step) -> Entry:
         return self.entries.get(step.name, Entry())
@@ -63,7 +67,11 @@ class History:
     def record(self, result: Result) -> None:
         if result.verdict == "skipped":
             return
-        self.entries[result.step.name] = Entry(failed_seed=result.step.seed) if result.is_failure else Entry(self.tree, self.started)
-        fresh = self.path.with_suffix(".new")
-        fresh.write_text(json.dumps({name: asdict(entry) for name, entry in self.entries.items()}, indent=1))
-        fresh.replace(self.path)
+        entry = Entry(failed_seed=result.step.seed) if result.is_failure else Entry(self.tree, self.started)
+        # Another run may be recording other steps.
+        with self.path.with_suffix(".lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.entries = self.read() | {result.step.name: entry}
+            fresh = self.path.with_suffix(".new")
+            fresh.write_text(json.dumps({name: asdict(it) for name, it in self.entries.items()}, indent=1))
+            fresh.replace(self.path)

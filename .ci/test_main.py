@@ -62,6 +62,12 @@ class Runs(unittest.TestCase):
             self.commit(step.name)
         self.assertEqual(self.long_run(*steps, since="HEAD~2"), (0, ["a"]))
 
+    def test_two_runs_at_once_keep_the_passes_of_both(self):
+        steps = [Step(name, f"echo {name} >>ran") for name in "ab"]
+        for step, history in [(step, History(self.root / "history")) for step in steps]:
+            run_long([step], history, self.root)
+        self.assertEqual(self.long_run(*steps), (0, []))
+
     def test_what_covers_the_change_comes_first_and_then_the_oldest_pass(self):
         a, b, c = (Step(name, f"echo {name} >>ran", covers=(name,)) for name in "abc")
         for step in (b, a, c):
