@@ -49,8 +49,6 @@ def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     for name in ("scm1", "om1"):
         cluster.processes[name].child.send_signal(signal.SIGSTOP)
     cluster.expect_errors("^(om|scm)[12]: .*this member is suspended: it was restored or rebuilt, but")
-    # Each SCM removes the other's pipelines, and a datanode does not create a removed one again.
-    cluster.expect_errors("^dn.: .*failed to create pipeline .* is closed")
     cluster.up("scm2", "om2")
     cluster.await_ready("scm2", "om2")
     for name in ("scm1", "om1"):

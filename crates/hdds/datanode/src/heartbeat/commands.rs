@@ -192,12 +192,16 @@ async fn create_pipeline(
             });
         }
         Err(error) => {
-            tracing::error!(pipeline = %id, %error, "failed to create pipeline");
-            // Otherwise SCM waits for this datanode until the pipeline is scrubbed, and creates no
-            // other meanwhile. The node report goes first, so that SCM does not choose a datanode
-            // with full or failing disks again.
-            node.failed_logs.suspect();
-            node.outbox.report_node_now();
+            if matches!(error, RaftError::AlreadyClosed(_)) {
+                // A deposed SCM can close a pipeline that a peer has added here, before its successor's command arrives.
+                tracing::warn!(pipeline = %id, "rejected the creation of a pipeline that was already closed");
+            } else {
+                tracing::error!(pipeline = %id, %error, "failed to create pipeline");
+                // The node report goes first, so that SCM does not choose a datanode with full or failing disks again.
+                node.failed_logs.suspect();
+                node.outbox.report_node_now();
+            }
+            // Otherwise SCM waits for this datanode until the pipeline is scrubbed, and creates no other meanwhile.
             let (node, detail) = (node.clone(), error.to_string());
             tasks::spawn(async move {
                 tokio::time::sleep(PIPELINE_FAILED_PAUSE).await;
