@@ -295,21 +295,18 @@ impl Container {
     /// container is OPEN, and their maximum afterwards
     /// (`AbstractContainerReportHandler.updateContainerStats`).
     pub(crate) fn update_use(&mut self) {
-        let data = match self.replication {
-            ReplicationConfig::Ec(ec) => ec.data,
-            _ => 0,
+        let empty = self.replicas.iter().filter(|it| it.keys == 0).count();
+        let counts = |replica: &&Replica| match self.replication {
+            ReplicationConfig::Ec(ec) => {
+                // Only the first replica and the parity replicas hold a part of every block.
+                let has_all_blocks = replica.index <= 1 || u32::from(replica.index) > ec.data;
+                // Without a sequence id, a replica that never had a block would make the container look empty while enough others to
+                // read it are offline. The data checksum includes deleted blocks.
+                let never_had_block = replica.keys == 0 && replica.checksum == 0;
+                has_all_blocks && (!never_had_block || empty > ec.parity as usize)
+            }
+            _ => true,
         };
-        // Without a sequence id, replicas that never had a block would make the container look empty while enough others to
-        // read it are offline. The data checksum includes deleted blocks.
-        if let ReplicationConfig::Ec(ec) = self.replication
-            && self.replicas.len() <= ec.parity as usize
-            && self.replicas.iter().all(|it| it.keys == 0 && it.checksum == 0)
-        {
-            return;
-        }
-        // In an EC container, only the first replica and the parity replicas hold a part of every
-        // block.
-        let counts = |r: &&Replica| r.index <= 1 || u32::from(r.index) > data;
         let copies = || self.replicas.iter().filter(counts);
         let (used, keys) = if self.state == ContainerState::Open {
             (copies().map(|r| r.used_bytes).min(), copies().map(|r| r.keys).min())

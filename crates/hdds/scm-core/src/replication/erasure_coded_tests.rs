@@ -377,17 +377,22 @@ fn a_deleted_container_is_restored_by_a_replica_that_missed_no_deletion() {
 
 #[test]
 fn a_replica_that_never_had_a_block_does_not_make_an_offline_container_empty() {
-    let mut world = with_container(&["/a"; 6]);
-    kill(&mut world, &[1, 2, 3, 4, 5]);
-    let empty = ContainerReplicaProto {
-        key_count: Some(0),
-        is_empty: Some(true),
-        data_checksum: Some(0),
-        ..unit(1, State::Closed)
-    };
-    world.report(6, empty);
-    turn(&mut world);
-    assert_eq!(world.core.ledger.container(ID).unwrap().state, ContainerState::Closed);
+    // These datanodes go offline only after that replica has reported.
+    for last in [&[][..], &[3], &[2, 3]] {
+        let mut world = with_container(&["/a"; 6]);
+        kill(&mut world, &(1..=5).filter(|node| !last.contains(node)).collect::<Vec<_>>());
+        let empty = ContainerReplicaProto {
+            key_count: Some(0),
+            is_empty: Some(true),
+            data_checksum: Some(0),
+            ..unit(1, State::Closed)
+        };
+        world.report(6, empty);
+        kill(&mut world, last);
+        turn(&mut world);
+        let state = world.core.ledger.container(ID).unwrap().state;
+        assert_eq!(state, ContainerState::Closed, "{last:?}");
+    }
 }
 
 /// Datanodes execute SCM's commands late or never, while replicas are corrupted and datanodes die, return and leave.
