@@ -31,7 +31,7 @@ class KeyRotation(Procedure):
     def logs_in(self, keys: pathlib.Path) -> bool:
         return not self.site.command(f"-Dozonide.security.key.file={keys}", "sh", "volume", "list").returncode
 
-    @action(covers=["keys new", "keys give"])
+    @action(weight=4, covers=["keys new", "keys give"])
     def rotate_cluster_key(self, choice: random.Random) -> None:
         self.begin()
         site, lost, new = self.site, self.site.root / "lost.keys", self.site.root / "new.keys"
