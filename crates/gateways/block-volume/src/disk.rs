@@ -302,6 +302,12 @@ impl Disk {
         Ok(runs)
     }
 
+    /// Whether the disk has recovered the journal of a client without a token, and nobody has written since. Only a write tells that
+    /// client from a reader.
+    pub fn awaits_writer(&self) -> bool {
+        self.session.awaits_writer()
+    }
+
     /// Flushes, records that the disk has no client, and compacts until that is done or `hurry` is cancelled.
     ///
     /// If its client `may_return`, as after a restart of the server, the empty journal stays to prove where the log has ended.

@@ -309,7 +309,9 @@ impl Exports {
 
     async fn close(self: Arc<Self>, key: SlotKey, slot: Arc<Slot>, hurry: CancellationToken) {
         let mut open = slot.open.lock().await;
-        let may_return = self.tasks.stop.is_cancelled() || !slot.users.lock().has_had_client;
+        let may_return = self.tasks.stop.is_cancelled()
+            || !slot.users.lock().has_had_client
+            || open.as_ref().is_some_and(|disk| disk.awaits_writer());
         let is_unused = || slot.users.lock().count == 0;
         if let Some(disk) = open.take_if(|_| is_unused()).filter(|disk| !disk.has_failed())
             && let Err(error) = disk.close(&hurry, may_return).await

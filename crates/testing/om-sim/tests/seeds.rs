@@ -37,6 +37,11 @@ fn guests_keep_their_writes_through_crashes_takeovers_and_the_other_features() {
 }
 
 #[test]
+fn a_reader_during_the_recovery_of_a_journal_leaves_the_disk_in_use() {
+    om_sim::run_disks(1_765_042_921).unwrap();
+}
+
+#[test]
 fn erasure_coded_and_restored_files_are_concatenated_converted_and_truncated() {
     use om_sim::Action::*;
     use om_sim::Replication::{Ec, Three};

@@ -434,6 +434,11 @@ impl Session {
         Ok(())
     }
 
+    pub fn awaits_writer(&self) -> bool {
+        let is_unwritten = self.log.lock().is_ok_and(|state| state.last_write.is_none());
+        self.is_recovery && self.options.token.is_none() && is_unwritten
+    }
+
     /// Stores all writes, and records that the disk has no client. Returns whether the session was its writer.
     pub async fn release(&self, may_return: bool) -> Result<bool> {
         if self.log.lock()?.role == Role::Reader {
