@@ -174,6 +174,7 @@ struct Stream {
     lease: Option<Leased>,
     /// An hsync or a close has begun.
     has_begun_commit: bool,
+    is_erasure_coded: bool,
 }
 
 struct Backup {

@@ -594,3 +594,8 @@ fn the_open_key_of_an_overwritten_append_to_an_upload_expires() {
     let actions = [&[Open(0, "a")], &upload[..], &[Append(2, "a"), Hsync(0, 7)]].concat();
     passes(Fso, &Vec::from_iter(actions.into_iter().map(Do)));
 }
+
+#[test]
+fn a_resumed_erasure_coded_file_may_reject_an_hsync() {
+    passes(Fso, &[Do(CreateInode(0, "a", Ec, true)), Do(Resume(1, 0)), Do(Hsync(1, 7))]);
+}

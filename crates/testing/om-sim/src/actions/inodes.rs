@@ -67,6 +67,9 @@ impl World {
         }
         let opened = self.open_inode(path, Action::Create(create), replication).await?;
         let stream = self.oracle().open_with_mode(path);
+        if replication == Replication::Ec {
+            self.oracle().note_erasure_coded(stream);
+        }
         if is_leased {
             self.oracle().acknowledge(stream, 0, false)?;
             self.oracle().lease(stream, path, opened.entry.id, opened.lease_epoch);

@@ -94,7 +94,14 @@ impl World {
         self.send(&mut writer).await?;
         if syncs {
             self.oracle().begin_commit(writer.stream);
-            self.checked((writer.task, writer.stream), writer.key.hsync().await)?;
+            match writer.key.hsync().await {
+                Err(error @ ClientError::Invalid(_))
+                    if !self.oracle().supports_hsync(writer.stream) =>
+                {
+                    return Err(error.into());
+                }
+                synced => self.checked((writer.task, writer.stream), synced)?,
+            }
             self.oracle().acknowledge(writer.stream, writer.sent, false)?;
         }
         self.writers.borrow_mut().insert(slot, writer);

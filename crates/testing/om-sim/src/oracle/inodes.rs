@@ -19,6 +19,15 @@ impl Oracle {
             Some(Leased { path, inode, epoch, task: self.task });
     }
 
+    pub fn note_erasure_coded(&mut self, stream: Id) {
+        self.streams.entry(stream).or_default().is_erasure_coded = true;
+    }
+
+    /// A new erasure-coded file does not, also after another gateway has resumed it.
+    pub fn supports_hsync(&self, stream: Id) -> bool {
+        self.streams.get(&stream).is_none_or(|it| !it.is_erasure_coded)
+    }
+
     pub fn hand_over(&mut self, stream: Id) {
         self.bucket.handed_over.insert(stream);
     }
