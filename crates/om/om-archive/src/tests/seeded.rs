@@ -173,11 +173,20 @@ async fn run(seed: u64) {
     run.settle().await;
 }
 
+fn run_in_virtual_time(seed: u64) {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.unwrap().block_on(Box::pin(run(seed)));
+}
+
 #[test]
 fn a_total_loss_at_any_moment_brings_back_a_true_state_that_names_no_freed_block() {
     for seed in seeded::seeds(0..30) {
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.unwrap().block_on(Box::pin(run(seed)));
+        run_in_virtual_time(seed);
     }
+}
+
+#[test]
+fn the_chain_of_a_former_member_stays_while_it_fills_a_gap_in_those_of_the_leader() {
+    run_in_virtual_time(1_090_299_448);
 }

@@ -1,7 +1,7 @@
 //! Decides which blocks a member frees. Does no I/O.
 //!
 //! Each member frees its own blocks, since only it knows what it is about to refer to. The leader also frees those of former
-//! members and of other epochs, once its own chains cover the window. A state is freed only when it has expired, or an
+//! members and of other epochs, once its present chain covers the window. A state is freed only when it has expired, or an
 //! administrator has given it up at SCM.
 
 use std::collections::BTreeSet;
@@ -165,7 +165,7 @@ impl<'a> Collector<'a> {
             let writer = &block.label.writer;
             let is_obsolete = match *writer == self.cursor.writer {
                 true => !retained.blocks.contains(&block.label.block) && !is_spared(block),
-                false => retained.covers_window && !needed.contains(&(writer.epoch, &writer.node)),
+                false => retained.is_gapless && !needed.contains(&(writer.epoch, &writer.node)),
             };
             is_obsolete
                 && self.role.is_in_charge(&self.cursor.writer, writer)
