@@ -175,6 +175,7 @@ struct Stream {
     /// An hsync or a close has begun.
     has_begun_commit: bool,
     is_erasure_coded: bool,
+    has_begun_recovery: bool,
 }
 
 struct Backup {

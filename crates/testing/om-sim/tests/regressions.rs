@@ -599,3 +599,9 @@ fn the_open_key_of_an_overwritten_append_to_an_upload_expires() {
 fn a_resumed_erasure_coded_file_may_reject_an_hsync() {
     passes(Fso, &[Do(CreateInode(0, "a", Ec, true)), Do(Resume(1, 0)), Do(Hsync(1, 7))]);
 }
+
+#[test]
+fn a_truncate_completes_a_lease_recovery_that_has_begun() {
+    let open = [Do(CreateInode(1, "a", Three, false)), Do(Hsync(1, 5))];
+    passes(Fso, &[&open[..], &[Begin(0, 4, RecoverLease("a")), Do(Truncate("a", 1))]].concat());
+}

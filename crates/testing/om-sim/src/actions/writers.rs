@@ -125,6 +125,7 @@ impl World {
 
     /// Recovers a file's lease. The oracle learns the resulting length when it next sees the file closed.
     pub(super) async fn recover_lease(&self, path: Path) -> Result<()> {
+        self.oracle().begin_recovery(path);
         let was_open = self.owner.recover_lease(VOLUME, BUCKET, path, true).await?;
         was_open.then_some(()).context("the file is closed")
     }

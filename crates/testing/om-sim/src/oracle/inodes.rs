@@ -36,6 +36,12 @@ impl Oracle {
         self.streams.entry(stream).or_default().has_begun_commit = true;
     }
 
+    pub fn begin_recovery(&mut self, path: &str) {
+        if let Some(stream) = self.bucket.live.files.get(path).and_then(|file| file.stream) {
+            self.streams.entry(stream).or_default().has_begun_recovery = true;
+        }
+    }
+
     /// The streams with a lease whose files are open.
     pub fn open_leases(&self) -> Vec<(Id, Leased)> {
         let streams = self.bucket.live.files.values().filter_map(|file| file.stream);
@@ -103,6 +109,12 @@ impl Oracle {
 
     /// Records a truncate. The result gets a new id, because to readers and backups it is another file once the user has removed bytes.
     pub fn truncate(&mut self, path: &str, length: usize) -> Result<(), Violation> {
+        // A truncate completes a lease recovery that has begun, so no check has seen the closed file.
+        if let Some(file) = self.bucket.live.files.get_mut(path)
+            && let Some(stream) = file.stream.take_if(|id| self.streams[id].has_begun_recovery)
+        {
+            file.data = self.streams[&stream].written.clone();
+        }
         let mut file = File { id: self.next_id(), ..self.take_closed(path)? };
         require!(
             file.is_lost || length <= file.data.len(),
