@@ -302,8 +302,8 @@ impl Disk {
         Ok(runs)
     }
 
-    /// Whether the disk has recovered the journal of a client without a token, and nobody has written since. Only a write tells that
-    /// client from a reader.
+    /// Whether the disk has recovered the journal of a client without a token, and no client has written since. Only a write
+    /// distinguishes that client from a reader.
     pub fn awaits_writer(&self) -> bool {
         self.session.awaits_writer()
     }
