@@ -341,7 +341,14 @@ impl Oracle {
         let Some(own) = stream.file else {
             stream.file = Some(id);
             let lineage = stream.lineage;
-            let replaced = self.bucket.live.files.get(&path).filter(|file| file.lineage == lineage);
+            // In an enforcing bucket, an overwrite also keeps the ACL of a file that has appeared since its writer began.
+            let keeps_acl = self.bucket.enforces_modes && !stream.names_mode;
+            let replaced = self
+                .bucket
+                .live
+                .files
+                .get(&path)
+                .filter(|file| keeps_acl || file.lineage == lineage);
             let is_shared =
                 replaced.map_or((!stream.may_share).then_some(false), |file| file.is_shared);
             let xattr = (!stream.names_mode).then(|| self.kept_xattr(&path)).flatten();

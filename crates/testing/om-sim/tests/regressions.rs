@@ -605,3 +605,10 @@ fn a_truncate_completes_a_lease_recovery_that_has_begun() {
     let open = [Do(CreateInode(1, "a", Three, false)), Do(Hsync(1, 5))];
     passes(Fso, &[&open[..], &[Begin(0, 4, RecoverLease("a")), Do(Truncate("a", 1))]].concat());
 }
+
+#[test]
+fn an_overwrite_in_an_enforcing_bucket_keeps_the_acl_of_a_later_file() {
+    let actions =
+        [Open(1, "a"), Open(0, "a"), EnforceModes(true), Hsync(0, 36), Grant("a"), Hsync(1, 5)];
+    passes(Fso, &actions.map(Do));
+}
