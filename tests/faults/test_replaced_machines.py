@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import signal
+import threading
 import time
 from collections.abc import Callable
 
@@ -11,7 +12,7 @@ import pytest
 from tests.harness import sigv4
 from tests.harness.cluster import SCM_SERVICE
 from tests.harness.clusters import Clusters
-from tests.harness.deployed import GATEWAY, daemons_of, deployed, machine_of
+from tests.harness.deployed import GATEWAY, Deployed, daemons_of, deployed, machine_of
 from tests.harness.objects import S3_BUCKET
 from tests.harness.operated import SIZES, seconds_of
 from tests.harness.ports import listens
@@ -76,6 +77,31 @@ def test_a_gateway_whose_dns_cache_lags_does_not_stall(clusters: Clusters, is_st
     slow = [round(it, 1) for it in seconds if it >= 3]
     assert len(slow) <= (3 if leads else 0) and max(seconds) < 4, slow
     cluster.verify()
+
+
+def test_a_waiting_call_follows_the_only_om_to_its_new_address(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No other member can take over, just as when a leader keeps its leadership through the change."""
+    monkeypatch.setattr(Deployed, "IS_HA", False)
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.add_gateway(secure=False)
+    # The gateway's DNS lags by a moment, so its call goes to the former address.
+    cache = cluster.network.directory / f"{machine_of(GATEWAY)}.hosts"
+    cached = cache.read_text()
+    cluster.network.change_address("m1")
+    current = cache.read_text()
+    cache.write_text(cached)
+    threading.Timer(1, cache.write_text, [current]).start()
+    assert seconds_of(lambda: cluster.objects.s3("PUT", "/empty")) < 8
+    cluster.objects.verify()
+
+
+def test_a_gateway_serves_on_at_its_own_new_address(clusters: Clusters) -> None:
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.add_gateway(secure=False)
+    cluster.network.change_address(machine_of(GATEWAY))
+    seconds = [seconds_of(lambda: cluster.objects.s3("PUT", "/empty")), seconds_of(lambda: cluster.objects.put_s3(10_000))]
+    assert max(seconds) < 8, seconds
+    cluster.objects.verify()
 
 
 def test_a_secure_om_is_ready_only_with_its_key_for_block_tokens(clusters: Clusters) -> None:

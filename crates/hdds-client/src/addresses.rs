@@ -113,11 +113,15 @@ impl HostPort {
             return Ok(SocketAddr::new(ip, self.port));
         }
         let found = ozone_transport::resolver::resolve(&self.host).await?;
-        // Java prefers IPv4 where a name has both.
-        let preferred = found.iter().find(|ip| ip.is_ipv4()).or(found.first());
-        preferred.map(|ip| SocketAddr::new(*ip, self.port)).ok_or_else(|| {
+        self.preferred(&found).ok_or_else(|| {
             io::Error::new(io::ErrorKind::NotFound, format!("failed to resolve {}", self.host))
         })
+    }
+
+    /// Chooses among the addresses of the host. Java prefers IPv4 where a name has both.
+    pub(crate) fn preferred(&self, found: &[IpAddr]) -> Option<SocketAddr> {
+        let preferred = found.iter().find(|ip| ip.is_ipv4()).or(found.first());
+        preferred.map(|ip| SocketAddr::new(*ip, self.port))
     }
 }
 

@@ -21,6 +21,8 @@ mod error;
 pub mod inventory;
 #[doc(hidden)]
 pub mod leader_search;
+#[doc(hidden)]
+pub mod moved_server;
 pub mod raft_group;
 mod released;
 pub mod reserve;

@@ -16,6 +16,7 @@ use super::{Advice, Observer, ScmClientSettings, ScmError};
 use crate::RpcTransport;
 use crate::addresses::{self, AddressError, HostPort, ScmPort};
 use crate::leader_search::{self, LeaderSearch};
+use crate::moved_server;
 
 /// The first pause after all SCMs were tried. It doubles up to [`PAUSE_SOON`].
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -349,7 +350,8 @@ impl Shared {
                 });
             }
         };
-        self.rpc.call(address, self.protocol, method, id, request).await
+        let call = |address, id| self.rpc.call(address, self.protocol, method, id, request.clone());
+        moved_server::call((node, address), id, call).await
     }
 
     /// Fails over from the SCM at index `at` to the suggested leader or the next SCM, unless a

@@ -23,6 +23,7 @@ use hadoop_rpc::server::LocalServer;
 use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
 use hdds_client::leader_search::{self, LeaderSearch};
+use hdds_client::moved_server;
 use om_proto::disks::CLIENT_SUFFIX;
 use om_proto::disks::DiskRequest;
 use om_proto::extended::{self, Extended};
@@ -654,7 +655,9 @@ impl OmClient {
             None => {
                 let address = target.address().await?;
                 let (sent, body) = guarded(body);
-                (sent, rpc.call(address, method.protocol, method.name, call, body).await?)
+                let send =
+                    |address, id| rpc.call(address, method.protocol, method.name, id, body.clone());
+                (sent, moved_server::call((&target.rpc, address), call, send).await?)
             }
         };
         if is_request {

@@ -81,19 +81,21 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
     let mut found = resolve(host).await?;
     loop {
         let targets: Vec<_> = found.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
-        let moved = async {
-            loop {
-                sleep(ADDRESS_LIFETIME).await;
-                match resolve(host).await {
-                    Ok(new) if !new.iter().any(|ip| found.contains(ip)) => break new,
-                    _ => {}
-                }
-            }
-        };
         found = tokio::select! {
             connected = TcpStream::connect(targets.as_slice()) => return connected,
-            new = moved => new,
+            new = moved(host, &found) => new,
         };
+    }
+}
+
+/// Waits until `host` has none of the `former` addresses, and returns its new ones.
+pub async fn moved(host: &str, former: &[IpAddr]) -> Arc<[IpAddr]> {
+    loop {
+        sleep(ADDRESS_LIFETIME).await;
+        match resolve(host).await {
+            Ok(new) if !new.iter().any(|ip| former.contains(ip)) => return new,
+            _ => {}
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
-use std::net::SocketAddr;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -37,6 +38,8 @@ const OLD_ERROR_BYTES_MAX: usize = 64 << 10;
 /// ping takes a minute.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(4)).with_interval(Duration::from_secs(4));
+/// How often a connection with waiting calls checks that this machine still has its address.
+pub const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Answer = Result<Bytes, CallError>;
 
@@ -63,6 +66,8 @@ struct State {
     next_token: u64,
     /// Delimited request headers by method.
     targets: HashMap<&'static str, Bytes>,
+    /// The local address of the socket, and when this machine was last known to have it.
+    local: Option<(SocketAddr, Instant)>,
 }
 
 struct Pending {
@@ -187,6 +192,22 @@ impl Connection {
         self.waker.wake();
     }
 
+    /// Closes the connection if this machine has got another address. The kernel would retransmit from the former one until the timeout.
+    pub fn check_local_address(&self) {
+        let mut address = match &mut self.state.lock().local {
+            Some((address, checked)) if checked.elapsed() >= ADDRESS_CHECK_INTERVAL => {
+                *checked = Instant::now();
+                *address
+            }
+            _ => return,
+        };
+        address.set_port(0);
+        if UdpSocket::bind(address).is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable) {
+            self.fail(&self.broken(format!("this machine has lost its address {}", address.ip())));
+            self.waker.wake();
+        }
+    }
+
     fn fail(&self, error: &CallError) {
         let pending = {
             let mut state = self.state.lock();
@@ -305,6 +326,7 @@ async fn run(connection: Arc<Connection>, settings: ClientSettings, users: Users
                 return connection.fail(&connection.broken(message));
             }
         };
+    connection.state.lock().local = stream.local_addr().ok().map(|it| (it, Instant::now()));
     let _ = stream.set_nodelay(true);
     let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
     // TCP retransmits ever less often, so the connection would stay silent for minutes after the server's machine has returned.
@@ -406,7 +428,7 @@ impl Driver<'_> {
                     self.input.arrived(count);
                     self.moved = Instant::now();
                 }
-                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Err(self.connection.broken(error.to_string())),
             }
         }

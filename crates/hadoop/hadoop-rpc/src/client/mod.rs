@@ -14,6 +14,7 @@ mod response;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -29,7 +30,7 @@ use crate::proto::{IpcConnectionContextProto, RequestHeaderProto, UserInformatio
 use crate::sasl::ClientSecurity;
 use crate::server::local::{Admission, LocalClient, LocalServer};
 use crate::wire;
-use connection::{Connection, Enqueue};
+use connection::{ADDRESS_CHECK_INTERVAL, Connection, Enqueue};
 
 /// Why a call failed, and so what to do next.
 #[derive(Clone, Debug, Error)]
@@ -336,10 +337,19 @@ impl RpcClient {
                 }
             }
         };
-        match tokio::time::timeout(or_unlimited(after), answer).await {
-            Ok(answer) => answer,
-            Err(_) => Err(CallError::Timeout { address, after }),
+        let (mut answer, mut left) = (pin!(answer), or_unlimited(after));
+        while !left.is_zero() {
+            let wait = left.min(ADDRESS_CHECK_INTERVAL);
+            if let Ok(answer) = tokio::time::timeout(wait, &mut answer).await {
+                return answer;
+            }
+            left -= wait;
+            let connection = self.shared.connections.lock().get(&(address, protocol)).cloned();
+            if let Some(connection) = connection {
+                connection.check_local_address();
+            }
         }
+        Err(CallError::Timeout { address, after })
     }
 
     /// Fails with `None` if the connection was closed before it saw the request.
