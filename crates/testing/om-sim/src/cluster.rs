@@ -144,6 +144,8 @@ impl Servers {
 
     /// Replaces the OMs by ones that were restored from a backup.
     pub fn restore(&mut self, backup: &Database) {
+        // SCM orders the announcements of two epochs by their times, so time must pass, as it does in a real restore.
+        self.skipped_ms += 1_000;
         self.om.restore(backup);
         (self.epoch.number, self.epoch.cause) = (self.om.last.index, Cause::Restore.into());
         self.retry_cache.clear();

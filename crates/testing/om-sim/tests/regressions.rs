@@ -612,3 +612,16 @@ fn an_overwrite_in_an_enforcing_bucket_keeps_the_acl_of_a_later_file() {
         [Open(1, "a"), Open(0, "a"), EnforceModes(true), Hsync(0, 36), Grant("a"), Hsync(1, 5)];
     passes(Fso, &actions.map(Do));
 }
+
+#[test]
+fn an_overwrite_in_an_enforcing_bucket_keeps_the_extended_attributes_of_a_file_without_a_mode() {
+    let actions = [Put("a", 2, One), SetXattr("a", Some(1)), EnforceModes(true), Put("a", 4, One)];
+    passes(Fso, &actions.map(Do));
+}
+
+#[test]
+fn a_release_that_is_delayed_past_a_restore_does_not_supersede_the_restored_oms() {
+    let restored = [Do(Backup(false)), Do(RestoreOm(0))];
+    let overtaken = [Begin(0, 6, Release), Do(Release), Do(Reclaim), Do(RestoreOm(0))];
+    passes(Obs, &[&restored[..], &overtaken].concat());
+}

@@ -67,7 +67,13 @@ pub(crate) fn derive(
             set_mode(key, Permission { owner: writer, ..mode });
             Permissions::OF_OBJECT
         }
-        (Derivation::Overwrite { .. }, None) => Permissions::OF_OBJECT,
+        // A key without a mode goes to its writer, who must not gain the extended attributes of another owner.
+        (Derivation::Overwrite { .. }, None) => {
+            if is_enforced && key.owner_name() == former.owner_name() {
+                keep_metadata(key, former, property::XATTRS);
+            }
+            Permissions::OF_OBJECT
+        }
         // The writer may have no right to the file, and so must not create one in its owner's name.
         (Derivation::TemporaryCopy { writer }, mode) => {
             if let Some(mode) = mode {
