@@ -48,6 +48,26 @@ async fn an_abandoned_history_stays_for_a_week_after_the_restore_unless_it_is_gi
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_former_members_chain_stays_until_the_lag_of_the_leader_has_left_the_window() {
+    let window = Duration::from_secs(60);
+    let (service, former) = archived(window).await;
+    former.kill().await;
+    let om = service.start("om2", 0, 470);
+    om.disk.lock().role.is_current_leader = true;
+    sleep(2 * window).await;
+    let lagged_ms = service.now_ms() - 1;
+    om.apply(480);
+    sleep(SETTLED).await;
+    service.cluster.run_deletions(1.0);
+    assert_eq!(service.rebuild(at(lagged_ms)).await.unwrap().end.index, 480);
+
+    sleep(window).await;
+    service.cluster.run_deletions(1.0);
+    let (streams, _) = service.reader(service.cluster.frozen()).streams().await.unwrap();
+    assert_eq!(Vec::from_iter(streams.iter().map(|it| it.writer.node.as_str())), ["om2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_without_a_retention_time_keeps_and_offers_what_scm_keeps() {
     for cause in ["retention", "hold", "protection"] {
         println!("{cause}");

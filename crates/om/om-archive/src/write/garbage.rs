@@ -13,7 +13,7 @@ use super::journal::Cursor;
 use super::unreadable::Unreadable;
 use crate::blocks::Listing;
 use crate::catalog::{Block, Catalog, Chain, Link};
-use crate::format::{Base, BlockRef, Extent};
+use crate::format::{Base, BlockRef, Extent, Point};
 use crate::kept::{Span, union};
 
 /// Which states must stay.
@@ -53,6 +53,11 @@ impl Retention {
         time_ms <= self.cutoff_ms && self.spans.iter().all(|span| time_ms <= *span.start())
     }
 
+    /// The last of these states, which are in the order of their times, that is from before the window.
+    pub fn last_before_window(&self, points: impl Iterator<Item = Point>) -> Option<Point> {
+        points.take_while(|point| point.time_ms <= self.cutoff_ms).last()
+    }
+
     /// Whether a history that was abandoned at this time must stay.
     pub fn keeps_abandoned(&self, time_ms: u64) -> bool {
         time_ms > self.abandoned_ms
@@ -83,7 +88,8 @@ pub(super) struct Collector<'a> {
     pub cursor: &'a Cursor,
     pub role: &'a Role,
     pub retention: Retention,
-    /// The last blocks of the chains that may reach a higher log index than the cursor, among the chains that this member is in charge of.
+    /// The last blocks of the chains that may reach a higher log index than the present one had when the window began, among the chains that this
+    /// member is in charge of.
     pub further: BTreeSet<BlockRef>,
     pub unreadable: &'a Unreadable,
 }

@@ -461,8 +461,11 @@ impl<'a> Upkeep<'a> {
         {
             return Ok(());
         }
+        // This member may have lagged when the window began, and only another chain has the state of that time.
+        let points = own.links.iter().map(|link| link.log.start).chain([cursor.archived]);
+        let reached = retention.last_before_window(points).unwrap_or(cursor.archived);
         let is_further = |(head, index): &(&Extent, &Result<u64, String>)| match index {
-            Ok(index) => *index > cursor.archived.index,
+            Ok(index) => *index > reached.index,
             Err(_) => self.unreadable.is_in_grace_period(head.block),
         };
         let further = self.heads.iter().filter(is_further).map(|(head, _)| head.block).collect();
