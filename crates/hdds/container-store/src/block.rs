@@ -328,6 +328,34 @@ impl ContainerStore {
         Ok(block)
     }
 
+    /// Rejects a chunk that is a whole block, if that block is committed with other data. Its writer has used the block before, as a gateway
+    /// does that resumes from a snapshot of its memory. Containers from before the start are not checked, since every write would wait for a lookup.
+    ///
+    /// # Errors
+    /// `BLOCK_ALREADY_FINALIZED`; I/O failed.
+    pub fn check_not_reused(
+        &self,
+        container: &Container,
+        local_id: i64,
+        chunk: &ChunkInfo,
+    ) -> Result<(), StoreError> {
+        if !container.committed.lock().may_have_seen(local_id) {
+            return Ok(());
+        }
+        let stored = stored_block(&container.rows_without_waiting()?, local_id)?;
+        let is_same = |it: &ChunkInfo| {
+            (it.offset, it.len, &it.checksum_data) == (0, chunk.len, &chunk.checksum_data)
+        };
+        if stored.is_none_or(|block| block.chunks.iter().all(is_same)) {
+            return Ok(());
+        }
+        let message = format!(
+            "block {local_id} of container {} is committed with other data",
+            container.id()
+        );
+        Err(StoreError::new(Code::BlockAlreadyFinalized, message))
+    }
+
     /// Rejects a write to a finalized block.
     ///
     /// # Errors

@@ -24,6 +24,12 @@ impl Committed {
     /// The state of a loaded, imported or closed container: any block may have a row.
     pub const UNKNOWN: Self = Self { floor: i64::MAX, highest: BTreeSet::new() };
 
+    /// Whether this process may have committed the block. That is rare for a new block, so only then is a lookup worth its cost.
+    pub fn may_have_seen(&self, local_id: i64) -> bool {
+        self.floor != Self::UNKNOWN.floor
+            && (local_id <= self.floor || self.highest.contains(&local_id))
+    }
+
     /// Records the commit of a block. Returns `true` if the block certainly had no row before.
     pub fn insert(&mut self, local_id: i64) -> bool {
         let is_first = local_id > self.floor && self.highest.insert(local_id);

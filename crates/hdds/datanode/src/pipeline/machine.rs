@@ -32,7 +32,7 @@ use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
 use super::lanes::{self, Entry};
 use super::rejected::RejectedChunks;
 use super::replies::{Replies, Waiting};
-use super::small::{CommandSummary, is_small_block};
+use super::small::{CommandSummary, is_small_block, whole_block};
 use super::{io, message, not_open, snapshot, to_ratis_error};
 use crate::dispatch::write::{self, Origin};
 use crate::dispatch::{self, Dispatcher, reply};
@@ -127,6 +127,11 @@ impl ContainerStateMachine {
             store
                 .check_not_finalized(&container, local_id)
                 .map_err(|error| to_ratis_error(&error))?;
+            if let Some(chunk) = whole_block(request) {
+                store
+                    .check_not_reused(&container, local_id, chunk)
+                    .map_err(|error| to_ratis_error(&error))?;
+            }
             self.dispatcher.admit(kind, request).map_err(|error| to_ratis_error(&error))?;
         }
         Ok(())

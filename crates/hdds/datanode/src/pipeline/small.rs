@@ -1,7 +1,7 @@
 //! Detects a WriteChunk that carries a whole small block and its PutBlock. Its data stays in the
 //! Raft log entry, so no disk thread has to write it first.
 
-use hdds_proto::datanode::ContainerCommandRequestProto as Request;
+use hdds_proto::datanode::{ChunkInfo, ContainerCommandRequestProto as Request};
 use hdds_types::SMALL_BLOCK_BYTES_MAX;
 use prost::Message;
 
@@ -12,6 +12,13 @@ pub(super) fn is_small_block(request: &Request, bytes: usize) -> bool {
         let chunks = put.block_data.chunks.iter().map(|chunk| (chunk.offset, chunk.len));
         is_whole(put.eof, chunks, bytes)
     })
+}
+
+/// The chunk of a command that writes and commits a whole block, of any size.
+pub(super) fn whole_block(request: &Request) -> Option<&ChunkInfo> {
+    let write = request.write_chunk.as_deref()?;
+    let ends_block = write.block.as_ref()?.eof == Some(true);
+    write.chunk_data.as_ref().filter(|chunk| ends_block && chunk.offset == 0)
 }
 
 fn is_whole(eof: Option<bool>, chunks: impl Iterator<Item = (u64, u64)>, bytes: usize) -> bool {
@@ -70,7 +77,7 @@ impl CommandSummary {
 
 #[cfg(test)]
 mod tests {
-    use hdds_proto::datanode::{ChunkInfo, PutBlockRequestProto, WriteChunkRequestProto};
+    use hdds_proto::datanode::{PutBlockRequestProto, WriteChunkRequestProto};
 
     use super::*;
 

@@ -244,15 +244,20 @@ async fn a_container_that_is_behind_its_pipelines_snapshot_is_unhealthy() {
     assert_eq!(dn.store.get(id).unwrap().state(), ReplicaState::Unhealthy);
 }
 
-/// Applies data and commit of a block in one entry, whose index is the block's number.
-fn apply_small(machine: &Arc<dyn StateMachine>, local_id: i64, data: &[u8], marks: &[&str]) {
+/// The message that writes and commits a block.
+fn whole_block(local_id: i64, data: &[u8], marks: &[&str]) -> Bytes {
     let mut commit = put(local_id, vec![chunk(local_id, 0, data)]);
     commit.eof = Some(true);
     let mark = |key: &&str| hdds_proto::datanode::KeyValue { key: (*key).to_owned(), value: None };
     commit.block_data.metadata.extend(marks.iter().map(mark));
     let mut request = write_chunk(local_id, 0, data);
     request.write_chunk.as_mut().unwrap().block = Some(commit);
-    let made = machine.prepare(to_message(request), None).unwrap();
+    to_message(request)
+}
+
+/// Applies data and commit of a block in one entry, whose index is the block's number.
+fn apply_small(machine: &Arc<dyn StateMachine>, local_id: i64, data: &[u8], marks: &[&str]) {
+    let made = machine.prepare(whole_block(local_id, data, marks), None).unwrap();
     let bulk =
         StateMachineEntryProto { state_machine_data: made.bulk.unwrap(), ..Default::default() };
     let entry = StateMachineLogEntryProto { state_machine_entry: Some(bulk), ..entry(&made.log) };
@@ -265,6 +270,18 @@ fn apply_small(machine: &Arc<dyn StateMachine>, local_id: i64, data: &[u8], mark
 fn assert_stored(dn: &Dispatcher, local_id: i64, data: &[u8]) {
     let container = dn.store.get(ContainerId(CONTAINER.unsigned_abs())).unwrap();
     assert_eq!(dn.store.read_chunk(&container, local_id, 0, data.len() as u64).unwrap(), data);
+}
+
+#[test]
+fn a_whole_block_may_be_repeated_but_not_replaced_by_other_data() {
+    let disks = Disks::new();
+    let machine = open(&disks, &disks.start());
+    apply_small(&machine, 1, b"first", &[]);
+    assert!(machine.prepare(whole_block(1, b"first", &[]), None).is_ok());
+    for other in [&b"other"[..], b"longer"] {
+        let error = machine.prepare(whole_block(1, other, &[]), None).err().unwrap();
+        assert!(error.message.contains("is committed with other data"), "{}", error.message);
+    }
 }
 
 #[test]
