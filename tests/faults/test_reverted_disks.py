@@ -205,3 +205,32 @@ def test_a_member_that_returns_with_entries_that_the_majority_has_lost_stops(
     if kind == "scm":
         cluster.release()
     note(cluster.verify())
+
+
+@pytest.mark.parametrize("later_writes", [SIZES, MANY * 2], ids=["shorter", "longer"])
+@pytest.mark.parametrize("stops_cleanly", [False, True], ids=["crashed", "stopped"])
+def test_a_datanode_that_returns_with_entries_that_the_majority_has_lost_undoes_no_later_write(
+    clusters: Clusters, note: Callable[[str], None], stops_cleanly: bool, later_writes: list[int]
+) -> None:
+    """SCM restarts, so that nothing shows the reverted datanode to be stale. After a crash, dn1 does not know that the entries were committed."""
+    cluster = clusters.add(Single(clusters.options)).start_with_objects(secure=False)
+    snapshot = snapshot_of(cluster, "dn3")
+    cluster.await_ready("dn3")
+    cluster.down("dn2")
+    earlier = dict(cluster.objects.files)
+    cluster.objects.put(MANY)
+    [lost] = {name.partition("/")[0] for name in cluster.objects.files.keys() - earlier.keys()}
+    (cluster.down if stops_cleanly else cluster.crash)("dn1", "dn3")
+    cluster.down("scm1")
+    snapshot.restore()
+    cluster.objects.files = earlier
+    cluster.up("scm1", "dn2", "dn3")
+    cluster.objects.put(later_writes)
+    cluster.expect_errors("^dn1: .*contradicts committed entries")
+    cluster.up("dn1")
+    cluster.await_registration("dn1", "dn2", "dn3")
+    cluster.objects.put(SIZES)
+    cluster.admin.close_containers()
+    cluster.await_replication_passes(6)
+    cluster.admin.run("fs", "-rm", "-r", "-skipTrash", f"{BUCKET}/{lost}")
+    note(cluster.verify())

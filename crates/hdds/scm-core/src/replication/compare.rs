@@ -46,6 +46,15 @@ impl Replica {
         self.checksum != 0 && other.checksum != 0 && self.checksum != other.checksum
     }
 
+    /// Whether `other` was closed with fewer entries and other blocks than this replica has. A closed replica has its whole log, so the two may
+    /// come from different histories, as after a restore of a datanode's disks.
+    pub(super) fn contradicts(&self, other: &Self) -> bool {
+        self.is_sound()
+            && other.state == ReplicaState::Closed
+            && other.sequence < self.sequence
+            && self.conflicts_with(other)
+    }
+
     /// Whether both replicas have the same data checksum and no pending deletions, but have deleted
     /// different blocks.
     pub(super) fn has_other_deletions_than(&self, other: &Self) -> bool {
@@ -86,7 +95,7 @@ impl Replica {
     /// Whether this replica holds every acknowledged block that `other` holds, as far as reports
     /// can show.
     pub(super) fn supersedes(&self, other: &Self, container: &Container) -> bool {
-        if !self.is_settled() || !other.is_settled() {
+        if !self.is_settled() || !other.is_settled() || self.contradicts(other) {
             return false;
         }
         if !self.is_sound() {

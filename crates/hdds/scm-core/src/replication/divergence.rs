@@ -104,7 +104,11 @@ impl Core {
         if may_lack_blocks && matches!(plan.health, Health::Healthy | Health::OverReplicated) {
             plan.health = Health::Unhealthy;
         }
-        let targets = able().filter(|copy| copy.counts).map(|copy| copy.replica.node).collect();
+        // Nothing ever supersedes a contradicted replica, so it must catch up.
+        let is_target = |copy: &&AssessedReplica<'_>| {
+            copy.counts || able().any(|other| other.replica.contradicts(copy.replica))
+        };
+        let targets = able().filter(is_target).map(|copy| copy.replica.node).collect();
         let peers = peers().map(|copy| copy.replica.node).collect();
         plan.add(Step::Reconcile(Reconciliation { targets, peers, reason: because }), because);
     }
