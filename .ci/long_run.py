@@ -32,7 +32,16 @@ COVERS = {
     ("",): ("crates/", "proto/", "golden/"),
 }
 # These tests run alone, because they judge latencies, use short-lived tokens, listen on fixed ports, or compile.
-NEED_THE_MACHINE = ("s3/test_crowd", "ceph/", "kubernetes/", "arm/", "interop/test_kerberos", "interop/test_side_by_side", "released/")
+NEED_THE_MACHINE = (
+    "s3/test_crowd",
+    "ceph/",
+    "kubernetes/",
+    "arm/",
+    "interop/test_kerberos",
+    "interop/test_monitoring.py::test_every_expression",
+    "interop/test_side_by_side",
+    "released/",
+)
 WITH_JAVA_DAEMONS = (
     "engines/",
     "hdfs_clients/",
