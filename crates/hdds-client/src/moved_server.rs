@@ -75,13 +75,13 @@ mod tests {
 
     /// The address that serves a call, and all that were called. The name moves each second, and a server responds after its `seconds`.
     async fn served(next: fn(u16) -> u16, seconds: fn(u16) -> u64) -> (u16, Vec<u16>) {
-        let called = RefCell::new(Vec::new());
-        let call = async |address: SocketAddr| {
+        let called = &RefCell::new(Vec::new());
+        let call = |address: SocketAddr| async move {
             called.borrow_mut().push(address.port());
             sleep(Duration::from_secs(seconds(address.port()))).await;
             address.port()
         };
-        let moved = async |from: SocketAddr| {
+        let moved = |from: SocketAddr| async move {
             sleep(Duration::from_secs(1)).await;
             Some(at(next(from.port())))
         };
