@@ -128,7 +128,10 @@ impl Core {
         }
         let is_spare = |copy: &&AssessedReplica<'_>| {
             let reason = DeleteReason::MakesRoom(copy.replica.node);
-            !copy.counts && copy.can_go() && self.check_deletion(container, copies, reason).is_ok()
+            !copy.counts
+                && copy.can_go()
+                && !copy.awaits_merge(copies)
+                && self.check_deletion(container, copies, reason).is_ok()
         };
         let worst = copies.iter().filter(is_spare).min_by_key(|copy| {
             (copy.replica.log_term, copy.replica.last_sequence(), victim_rank(container, copy.node))

@@ -36,6 +36,13 @@ pub(super) struct Attempts {
     not_before: Millis,
 }
 
+impl AssessedReplica<'_> {
+    /// Whether a longer replica contradicts this one. It never supersedes it, so this one catches up in place.
+    pub(super) fn awaits_merge(&self, copies: &Copies<'_>) -> bool {
+        copies.iter().any(|other| other.can_send() && other.replica.contradicts(self.replica))
+    }
+}
+
 impl Core {
     /// Adds a reconciliation to the plan if the replicas need one.
     pub(super) fn plan_reconciliation(
@@ -104,10 +111,7 @@ impl Core {
         if may_lack_blocks && matches!(plan.health, Health::Healthy | Health::OverReplicated) {
             plan.health = Health::Unhealthy;
         }
-        // Nothing ever supersedes a contradicted replica, so it must catch up.
-        let is_target = |copy: &&AssessedReplica<'_>| {
-            copy.counts || able().any(|other| other.replica.contradicts(copy.replica))
-        };
+        let is_target = |copy: &&AssessedReplica<'_>| copy.counts || copy.awaits_merge(copies);
         let targets = able().filter(is_target).map(|copy| copy.replica.node).collect();
         let peers = peers().map(|copy| copy.replica.node).collect();
         plan.add(Step::Reconcile(Reconciliation { targets, peers, reason: because }), because);
