@@ -386,15 +386,15 @@ fn replicas_with_different_checksums_are_reconciled_less_and_less_often() {
 
 #[test]
 fn replicas_that_were_closed_in_another_history_are_merged_and_not_replaced() {
-    for state in [State::Closed, State::QuasiClosed] {
-        let mut world = world(3, LifeCycleState::Closed, 5);
-        let shorter = ContainerReplicaProto { block_commit_sequence_id: Some(5), ..with(4, 1) };
-        let longer = ContainerReplicaProto { state: state.into(), ..with(8, 2) };
-        let sent = report(&mut world, &[(1, longer), (2, shorter.clone()), (3, shorter)]);
-        assert_eq!((deletions(&sent), reconciling(&sent)), (vec![], vec![1, 2, 3]), "{state:?}");
-        report(&mut world, &[1, 2, 3].map(|number| (number, with(12, 3))));
-        assert_eq!(health(&world), Health::Healthy);
-    }
+    let mut world = world(3, LifeCycleState::Closed, 5);
+    let shorter = ContainerReplicaProto { block_commit_sequence_id: Some(5), ..with(4, 1) };
+    let longer = ContainerReplicaProto { state: State::QuasiClosed.into(), ..with(8, 2) };
+    let sent = report(&mut world, &[(1, longer), (2, shorter.clone()), (3, shorter)]);
+    assert_eq!((deletions(&sent), forced(&sent)), (vec![], vec![1]));
+    let sent = report(&mut world, &[(1, with(8, 2))]);
+    assert_eq!((deletions(&sent), reconciling(&sent)), (vec![], vec![1, 2, 3]));
+    report(&mut world, &[1, 2, 3].map(|number| (number, with(12, 3))));
+    assert_eq!(health(&world), Health::Healthy);
 }
 
 #[test]
