@@ -4,6 +4,10 @@ import json
 import pathlib
 import select
 import subprocess
+import time
+from unittest import mock
+
+import pytest
 
 from tests.harness.apache_hdfs import SECONDS_MAX, Client
 from tests.harness.clusters import Clusters
@@ -11,6 +15,7 @@ from tests.harness.ozonide_hdfs import BUCKET, Ozonide, start_gateway
 from tests.harness.ports import free_ports
 
 HSYNC_SECONDS_MAX = 30
+UPGRADE_PAUSE_SECONDS = 5
 
 
 def await_heartbeats(cluster: Ozonide, *ports: int) -> None:
@@ -49,35 +54,62 @@ def test_hdfs_native_writes_on_through_a_restart_of_three_gateways(clusters: Clu
     assert (writer.wait(), cluster.ozone("sh", "key", "cat", f"{BUCKET}/log")) == (0, "".join(written))
 
 
-def test_a_block_that_began_while_the_peer_was_down_survives_the_next_restart(clusters: Clusters, client: Client) -> None:
-    """The second gateway stops as soon as the first is back, as it does when a script restarts them."""
-    cluster, first = clusters.start(Ozonide(clusters.binary, clusters.root, {}, [])), free_ports(4)
-    ports = {"a": first, "b": first + 2}
+class TwoGateways:
+    """A cluster with the gateways `a` and `b`, and a Java client that appends to one file."""
 
-    def start(name: str) -> str:
-        address = start_gateway(cluster, name, port=ports[name])
-        await_heartbeats(cluster, ports[name])
+    def __init__(self, clusters: Clusters, client: Client, program: pathlib.Path) -> None:
+        self.cluster, first = clusters.start(Ozonide(clusters.binary, clusters.root, {}, [])), free_ports(4)
+        self.ports = {"a": first, "b": first + 2}
+        settings = {f"dfs.namenode.rpc-address.prod.{name}": self.start(name, program) for name in self.ports} | {
+            "dfs.nameservices": "prod",
+            "dfs.ha.namenodes.prod": ",".join(self.ports),
+            "dfs.client.failover.proxy.provider.prod": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
+        }
+        client.compile(pathlib.Path(__file__).with_name("Flushes.java"))
+        log = clusters.enter_context((client.root / "client.log").open("w"))
+        command = client.command("Flushes", "hdfs://prod", *(f"{key}={value}" for key, value in settings.items()))
+        self.writer = clusters.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True))
+        clusters.callback(self.writer.kill)
+        self.length = 0
+
+    def start(self, name: str, program: pathlib.Path) -> str:
+        with mock.patch.object(self.cluster, "binary", program):
+            address = start_gateway(self.cluster, name, port=self.ports[name])
+        await_heartbeats(self.cluster, self.ports[name])
         return address
 
-    settings = {f"dfs.namenode.rpc-address.prod.{name}": start(name) for name in ports} | {
-        "dfs.nameservices": "prod",
-        "dfs.ha.namenodes.prod": ",".join(ports),
-        "dfs.client.failover.proxy.provider.prod": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
-    }
-    client.compile(pathlib.Path(__file__).with_name("Flushes.java"))
-    log = clusters.enter_context((client.root / "client.log").open("w"))
-    command = client.command("Flushes", "hdfs://prod", *(f"{key}={value}" for key, value in settings.items()))
-    writer = clusters.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True))
-    clusters.callback(writer.kill)
+    def flush(self) -> None:
+        assert self.writer.stdout
+        print("/log 100", file=self.writer.stdin, flush=True)
+        assert self.writer.stdout.readline().strip() == "flushed"
+        self.length += 100
 
-    def flush() -> str:
-        assert writer.stdout
-        print("/log 100", file=writer.stdin, flush=True)
-        return writer.stdout.readline().strip()
+    def verify(self) -> None:
+        assert self.cluster.ozone("sh", "key", "cat", f"{BUCKET}/log") == "\0" * self.length
 
-    cluster.down("b")
-    assert flush() == "flushed"
-    start("b")
-    cluster.down("a")
-    assert flush() == "flushed"
-    assert cluster.ozone("sh", "key", "cat", f"{BUCKET}/log") == "\0" * 200
+
+def test_a_block_that_began_while_the_peer_was_down_survives_the_next_restart(clusters: Clusters, client: Client) -> None:
+    """The second gateway stops as soon as the first is back, as it does when a script restarts them."""
+    site = TwoGateways(clusters, client, clusters.binary)
+    site.cluster.down("b")
+    site.flush()
+    site.start("b", clusters.binary)
+    site.cluster.down("a")
+    site.flush()
+    site.verify()
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_an_open_file_survives_the_upgrade_of_two_gateways_with_the_changelogs_pause(
+    clusters: Clusters, client: Client, previous: pathlib.Path, order: str
+) -> None:
+    site = TwoGateways(clusters, client, previous)
+    time.sleep(UPGRADE_PAUSE_SECONDS)
+    site.flush()
+    for name in order:
+        site.cluster.down(name)
+        site.flush()
+        site.start(name, clusters.binary)
+        time.sleep(UPGRADE_PAUSE_SECONDS)
+    site.flush()
+    site.verify()
