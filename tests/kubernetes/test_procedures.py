@@ -94,7 +94,8 @@ def test_a_volume_of_each_kind_is_replaced(namespace: Namespace) -> None:
     for member in ("om-1", "scm-0"):
         namespace.follow("Replace a volume", replacing={"om-1": member})
         release.check()
-    [fullest] = release.query("datanode usageinfo --most-used --count 1")
+    # The datanodes share one file system here, so the most used one may have no replica.
+    fullest = max(release.query("datanode usageinfo --most-used --count 4"), key=lambda it: it["containerCount"])
     namespace.follow("Replace a volume", replacing={"ozone-om-1": fullest["datanodeDetails"]["hostName"].partition(".")[0]})
     release.objects.add_and_check_all()
     assert release.query("fsck")["status"] != "HEALTHY"
