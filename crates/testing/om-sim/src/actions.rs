@@ -196,5 +196,8 @@ impl World {
         self.cluster.lock().lead_leases();
         self.cluster.lock().skipped_ms += seconds * 1_000;
         self.oracle().expire_pins();
+        if seconds * 1_000 >= self.cluster.lock().rules.lease_soft_limit_ms {
+            self.oracle().expire_leases();
+        }
     }
 }

@@ -76,7 +76,7 @@ pub struct Servers {
     pub repeatable: Vec<(&'static str, OmRequest)>,
     /// The messages of the `INTERNAL_ERROR` responses.
     pub internal_errors: Vec<String>,
-    rules: Rules,
+    pub rules: Rules,
     epoch: Epoch,
     retry_cache: BTreeMap<RetryKey, Bytes>,
     /// The calls that are about to be retried.

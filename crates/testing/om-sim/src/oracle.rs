@@ -175,7 +175,8 @@ struct Stream {
     /// An hsync or a close has begun.
     has_begun_commit: bool,
     is_erasure_coded: bool,
-    has_begun_recovery: bool,
+    /// Its lease has expired, or a recovery has begun.
+    is_recoverable: bool,
 }
 
 struct Backup {

@@ -625,3 +625,11 @@ fn a_release_that_is_delayed_past_a_restore_does_not_supersede_the_restored_oms(
     let overtaken = [Begin(0, 6, Release), Do(Release), Do(Reclaim), Do(RestoreOm(0))];
     passes(Obs, &[&restored[..], &overtaken].concat());
 }
+
+#[test]
+fn a_truncate_recovers_an_expired_lease() {
+    for append in [AppendInode(2, "a"), Append(2, "a")] {
+        let open = [Put("a", 4, One), append, Hsync(2, 5), Wait(3600), Hsync(2, 3)];
+        passes(Fso, &[&open.map(Do)[..], &[Do(Truncate("a", 12))]].concat());
+    }
+}

@@ -38,7 +38,14 @@ impl Oracle {
 
     pub fn begin_recovery(&mut self, path: &str) {
         if let Some(stream) = self.bucket.live.files.get(path).and_then(|file| file.stream) {
-            self.streams.entry(stream).or_default().has_begun_recovery = true;
+            self.streams.entry(stream).or_default().is_recoverable = true;
+        }
+    }
+
+    /// Records that the soft limit has passed without a renewal.
+    pub fn expire_leases(&mut self) {
+        for stream in self.bucket.live.files.values().filter_map(|file| file.stream) {
+            self.streams.entry(stream).or_default().is_recoverable = true;
         }
     }
 
@@ -109,9 +116,9 @@ impl Oracle {
 
     /// Records a truncate. The result gets a new id, because to readers and backups it is another file once the user has removed bytes.
     pub fn truncate(&mut self, path: &str, length: usize) -> Result<(), Violation> {
-        // A truncate completes a lease recovery that has begun, so no check has seen the closed file.
+        // A truncate recovers such a lease itself, so no check has seen the closed file.
         if let Some(file) = self.bucket.live.files.get_mut(path)
-            && let Some(stream) = file.stream.take_if(|id| self.streams[id].has_begun_recovery)
+            && let Some(stream) = file.stream.take_if(|id| self.streams[id].is_recoverable)
         {
             file.data = self.streams[&stream].written.clone();
         }
