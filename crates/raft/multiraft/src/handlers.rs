@@ -198,6 +198,19 @@ impl ClientHandler for Engine {
         self.server()
     }
 
+    fn detour(&self, header: Option<&RaftRpcRequestProto>) -> Option<Bytes> {
+        let group = self.group_of(header).ok()?;
+        if let Err(RaftError::NotLeader { leader, .. }) = group.check_leader() {
+            return leader.map(|leader| leader.id);
+        }
+        // A former leader that is down lacks the commit of this leader's first entry. An unknown index is -1.
+        let commits = group.commits();
+        let (own, others) = commits.split_first()?;
+        let own = own.commit_index.cast_signed();
+        let follower = others.iter().find(|other| other.commit_index.cast_signed() >= own)?;
+        Some(follower.server.as_ref()?.id.clone())
+    }
+
     fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception> {
         use raft_client_request_proto::Type;
         let header = request.rpc_request.unwrap_or_default();

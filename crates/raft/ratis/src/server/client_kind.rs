@@ -9,8 +9,6 @@
 //! | a `ThrowableProto` | fails an assertion, and then all requests to the pipeline |
 //! | a reply field of the exception's own, such as `AlreadyClosedException` | sees that exception |
 
-use bytes::Bytes;
-use ratis_proto::common::RaftPeerProto;
 use tonic::codegen::http::{HeaderMap, header};
 
 use crate::exception::Exception;
@@ -47,14 +45,12 @@ impl ClientKind {
         }
     }
 
-    /// The exception for requests that precede the first one of an ordered stream's window.
+    /// Whether requests that precede the first one of an ordered stream's window are redirected.
     ///
     /// If a Java client reconnects because of a watch, it does not restart its window. Its next write
     /// would wait for a first request that never comes, until the request timeout of 60 s. Serving it
-    /// could overtake a lost write. A redirect to the same server makes the client restart the window
-    /// without a pause.
-    pub fn before_first_request(self, server: Bytes) -> Option<Exception> {
-        let leader = Some(Box::new(RaftPeerProto { id: server, ..RaftPeerProto::default() }));
-        (self == Self::Java).then(|| Exception::NotLeader { leader, peers: Vec::new() })
+    /// could overtake a lost write. A redirect makes the client restart the window without a pause.
+    pub fn needs_window_restart(self) -> bool {
+        self == Self::Java
     }
 }

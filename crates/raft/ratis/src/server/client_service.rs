@@ -9,7 +9,7 @@ use futures_util::future::{self, BoxFuture, Either, Ready};
 use futures_util::stream::{self, Stream, StreamExt};
 use ratis_proto::common::{
     ClientMessageEntryProto, CommitInfoProto, RaftClientReplyProto, RaftClientRequestProto,
-    RaftRpcRequestProto,
+    RaftPeerProto, RaftRpcRequestProto,
 };
 use ratis_proto::grpc::raft_client_protocol_service_server::SERVICE_NAME;
 use tokio_util::sync::CancellationToken;
@@ -50,6 +50,12 @@ pub type Submitted = BoxFuture<'static, Result<Answer, Exception>>;
 pub trait ClientHandler: Send + Sync + 'static {
     /// This server's id as replies carry it.
     fn server_id(&self) -> Bytes;
+
+    /// Another member of the request's group that is likely to respond, and so to lead a client to the leader.
+    ///
+    /// A Java client that is redirected to the same server reconnects once for each of its pending requests. That can close the stream of its own
+    /// retry, after which it pauses and tries a random member.
+    fn detour(&self, header: Option<&RaftRpcRequestProto>) -> Option<Bytes>;
 
     /// Queues a request before returning, so that requests are processed in call order.
     ///
@@ -110,13 +116,21 @@ fn ordered<H: ClientHandler>(
     client: ClientKind,
     requests: impl Stream<Item = Incoming> + Send,
 ) -> impl Stream<Item = Result<RaftClientReplyProto, Status>> + Send {
-    let mut rejected = client.before_first_request(handler.server_id());
-    let state = Ordered { starts_anywhere: rejected.is_some(), ..Ordered::default() };
+    let (mut needs_restart, mut rejected) = (client.needs_window_restart(), None);
+    let state = Ordered { starts_anywhere: needs_restart, ..Ordered::default() };
     let in_order = requests
         .scan(state, |ordered, item| future::ready(Some(ordered.receive(item))))
         .flat_map(stream::iter);
     in_order
-        .map(move |item| serve(&*handler, client, item, Some(&mut rejected)))
+        .map(move |item: Incoming| {
+            if std::mem::take(&mut needs_restart) {
+                let header = item.as_ref().ok().and_then(|request| request.rpc_request.as_ref());
+                let id = handler.detour(header).unwrap_or_else(|| handler.server_id());
+                let leader = Some(Box::new(RaftPeerProto { id, ..RaftPeerProto::default() }));
+                rejected = Some(Exception::NotLeader { leader, peers: Vec::new() });
+            }
+            serve(&*handler, client, item, Some(&mut rejected))
+        })
         .buffered(STREAM_IN_FLIGHT_MAX)
 }
 
@@ -250,6 +264,10 @@ mod tests {
             Bytes::new()
         }
 
+        fn detour(&self, _: Option<&RaftRpcRequestProto>) -> Option<Bytes> {
+            Some("follower".into())
+        }
+
         fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception> {
             match (request.rpc_request.unwrap().call_id, self.is_queued) {
                 (1, false) => Err(self.exception.clone()),
@@ -313,7 +331,8 @@ mod tests {
     #[tokio::test]
     async fn a_java_client_that_continues_its_window_on_a_new_stream_is_redirected() {
         let failed = failures(ordered(without_group(), client(JAVA), calls(3).skip(1))).await;
-        let redirect = Exception::NotLeader { leader: Some(Box::default()), peers: Vec::new() };
+        let follower = RaftPeerProto { id: "follower".into(), ..RaftPeerProto::default() };
+        let redirect = Exception::NotLeader { leader: Some(follower.into()), peers: Vec::new() };
         assert_eq!(failed, vec![redirect; 2]);
     }
 
