@@ -89,6 +89,8 @@ const transferred = (page, text) => page.getByRole("region", { name: "Transfers"
 
 /** Uploads, and waits until the page has been reloaded. */
 async function upload(page, files) {
+  // Until the folder has loaded, the heading is that of the previous page.
+  await page.getByText("Upload files").waitFor();
   const shown = await page.getByRole("heading", { level: 1 }).elementHandle();
   await choose(page, files);
   await shown.waitForElementState("hidden");
