@@ -185,8 +185,9 @@ def test_a_member_that_returns_with_entries_that_the_majority_has_lost_stops(
     for _ in range(later_terms):
         cluster.restart(returning, reverted)
         cluster.leader(SERVICES[kind])
-    cluster.write_to_new_containers()
     # The lost history is the longer one. Otherwise only the digests of the tables could tell two histories of one term apart.
+    for _ in range(2):
+        cluster.write_to_new_containers()
     cluster.objects.put(MANY)
     cluster.down(returning, reverted)
     snapshot.restore()
