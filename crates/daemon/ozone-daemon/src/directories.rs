@@ -58,7 +58,7 @@ pub enum Component {
     OzoneManager,
     /// SCM, whose default Raft directory is `scm.ratis`.
     Scm,
-    /// A datanode, whose default Raft directory is `datanode.ratis`.
+    /// A datanode, whose default Raft directory is `datanode.ratis`, or `dn.ratis` if Java Ozone has created it.
     Datanode,
 }
 
@@ -69,7 +69,7 @@ impl Component {
         match self {
             Self::OzoneManager => &["ratis", "om.ratis"],
             Self::Scm => &["scm-ha", "ratis", "scm.ratis"],
-            Self::Datanode => &["ratis", "datanode.ratis"],
+            Self::Datanode => &["ratis", "dn.ratis", "datanode.ratis"],
         }
     }
 }

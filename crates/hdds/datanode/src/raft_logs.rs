@@ -49,4 +49,13 @@ mod tests {
         fs::create_dir_all(&in_metadata[0]).unwrap();
         assert_eq!(found(&disks), in_metadata);
     }
+
+    #[test]
+    fn the_log_that_java_ozone_has_left_is_found() {
+        let base = tempfile::tempdir().unwrap();
+        let (of_java, disk) = (base.path().join("dn.ratis"), base.path().join("disk"));
+        fs::create_dir_all(of_java.join("group/current")).unwrap();
+        fs::create_dir_all(disk.join("hdds")).unwrap();
+        assert_eq!(directories(base.path(), &[disk]).unwrap(), [of_java]);
+    }
 }
