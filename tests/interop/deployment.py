@@ -8,7 +8,6 @@ import pytest
 from tests.harness import clients
 from tests.harness.cluster import Cluster, Local, Running, Separate
 from tests.harness.clusters import Clusters
-from tests.harness.configuration import read_site, write_site
 from tests.harness.settings import WITH_JAVA_DAEMONS
 from tests.interop.shell import Shell, connect
 
@@ -38,8 +37,7 @@ class Mixed(Separate):
         self.java ^= {name}
         # docs/deploy/migrate.md has this step for the return of a datanode that Ozonide has initialized.
         if name in self.java and (logs := self.root / "data" / name / "hdds/raft-log").is_dir():
-            conf = self.root / "conf" / name
-            write_site(conf, read_site(conf) | {"hdds.container.ratis.datanode.storage.dir": logs})
+            self.configure(name, {"hdds.container.ratis.datanode.storage.dir": logs})
         self.start_daemon(name)
 
 
