@@ -14,7 +14,7 @@ use ratis::server::{AdminHandler, Answer, ClientHandler, PeerHandler, Submitted}
 use ratis_core::PeerId;
 use ratis_proto::common::state_machine_log_entry_proto::Type as EntryKind;
 use ratis_proto::common::{
-    AppendEntriesReplyProto, AppendEntriesRequestProto, GroupInfoReplyProto,
+    AppendEntriesReplyProto, AppendEntriesRequestProto, CommitInfoProto, GroupInfoReplyProto,
     InstallSnapshotReplyProto, InstallSnapshotRequestProto, RaftClientRequestProto,
     RaftGroupMemberIdProto, RaftPeerProto, RaftRpcRequestProto, ReadIndexReplyProto,
     ReadIndexRequestProto, ReplicationLevel, RequestVoteReplyProto, RequestVoteRequestProto,
@@ -203,12 +203,7 @@ impl ClientHandler for Engine {
         if let Err(RaftError::NotLeader { leader, .. }) = group.check_leader() {
             return leader.map(|leader| leader.id);
         }
-        // A former leader that is down lacks the commit of this leader's first entry. An unknown index is -1.
-        let commits = group.commits();
-        let (own, others) = commits.split_first()?;
-        let own = own.commit_index.cast_signed();
-        let follower = others.iter().find(|other| other.commit_index.cast_signed() >= own)?;
-        Some(follower.server.as_ref()?.id.clone())
+        caught_up_follower(&group.commits())
     }
 
     fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception> {
@@ -436,6 +431,16 @@ impl AdminHandler for Engine {
     }
 }
 
+/// A follower that has the commit index of the leader, which comes first in `commits`. That excludes a former leader that is down, because it
+/// lacks the commit of this leader's first entry.
+fn caught_up_follower(commits: &[CommitInfoProto]) -> Option<Bytes> {
+    // An unknown index is -1.
+    let index = |member: &CommitInfoProto| member.commit_index.cast_signed();
+    let (leader, followers) = commits.split_first()?;
+    let follower = followers.iter().find(|follower| index(follower) >= index(leader))?;
+    Some(follower.server.as_ref()?.id.clone())
+}
+
 fn same_ids(a: &[RaftPeerProto], b: &[RaftPeerProto]) -> bool {
     a.len() == b.len() && a.iter().all(|p| b.iter().any(|q| q.id == p.id))
 }
@@ -453,4 +458,24 @@ fn add_to(
         old
     };
     (merge(now.peers, request.peers), merge(now.listeners, request.listeners))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_detour_avoids_followers_that_are_behind_or_have_never_responded() {
+        let follower = |indexes: [i64; 3]| {
+            let commit = |(id, index): (&'static str, i64)| CommitInfoProto {
+                server: Some(RaftPeerProto { id: id.into(), ..RaftPeerProto::default() }),
+                commit_index: index.cast_unsigned(),
+            };
+            let members = ["leader", "b", "c"].into_iter().zip(indexes);
+            caught_up_follower(&members.map(commit).collect::<Vec<_>>())
+        };
+        assert_eq!(follower([9, 8, 9]), Some("c".into()));
+        assert_eq!(follower([9, -1, 9]), Some("c".into()));
+        assert_eq!(follower([9, -1, 8]), None);
+    }
 }

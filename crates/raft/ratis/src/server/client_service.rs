@@ -123,8 +123,8 @@ fn ordered<H: ClientHandler>(
         .flat_map(stream::iter);
     in_order
         .map(move |item: Incoming| {
-            if std::mem::take(&mut needs_restart) {
-                let header = item.as_ref().ok().and_then(|request| request.rpc_request.as_ref());
+            let header = item.as_ref().ok().and_then(|request| request.rpc_request.as_ref());
+            if std::mem::take(&mut needs_restart) && !header.is_some_and(starts_window) {
                 let id = handler.detour(header).unwrap_or_else(|| handler.server_id());
                 let leader = Some(Box::new(RaftPeerProto { id, ..RaftPeerProto::default() }));
                 rejected = Some(Exception::NotLeader { leader, peers: Vec::new() });
@@ -132,6 +132,10 @@ fn ordered<H: ClientHandler>(
             serve(&*handler, client, item, Some(&mut rejected))
         })
         .buffered(STREAM_IN_FLIGHT_MAX)
+}
+
+fn starts_window(header: &RaftRpcRequestProto) -> bool {
+    header.sliding_window_entry.is_some_and(|entry| entry.is_first)
 }
 
 /// Serves requests concurrently and replies in completion order.
@@ -207,7 +211,7 @@ fn serve<H: ClientHandler>(
         reply(&for_reply, &server, answer.map_err(|exception| client.adapt(exception)))
     };
     if let Some(rejected) = &mut rejected {
-        if header.sliding_window_entry.is_some_and(|entry| entry.is_first) {
+        if starts_window(header) {
             **rejected = None;
         }
         if let Some(exception) = rejected.as_ref() {
