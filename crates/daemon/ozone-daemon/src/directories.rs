@@ -63,8 +63,8 @@ pub enum Component {
 }
 
 impl Component {
-    /// Folders below the metadata directory, in the order in which Java Ozone looks for a log; a new
-    /// one is made in the last (`ServerUtils.findExistingRatisDirectory`).
+    /// The folders below the metadata directory that may hold a log; a new one is made in the last. Java Ozone searches the same ones
+    /// (`ServerUtils.findExistingRatisDirectory`), except for `datanode.ratis`.
     fn folders(self) -> &'static [&'static str] {
         match self {
             Self::OzoneManager => &["ratis", "om.ratis"],
@@ -190,6 +190,15 @@ mod tests {
         log(metadata.path(), "scm-ha", now + Duration::from_secs(1));
         assert_eq!(chosen(metadata.path(), Component::Scm), "scm-ha");
         assert_eq!(chosen(metadata.path(), Component::Datanode), "ratis");
+    }
+
+    #[test]
+    fn a_datanode_that_has_left_java_ozones_log_behind_keeps_its_own() {
+        let metadata = tempfile::tempdir().unwrap();
+        let now = SystemTime::now();
+        log(metadata.path(), "dn.ratis", now - Duration::from_secs(60));
+        log(metadata.path(), "datanode.ratis", now);
+        assert_eq!(chosen(metadata.path(), Component::Datanode), "datanode.ratis");
     }
 
     #[test]
