@@ -73,6 +73,12 @@ impl ClusterClock {
         estimate.now(local)
     }
 
+    /// Whether this machine's clock is known to be too wrong for a leader of a secure cluster. Tickets and certificates are checked by that
+    /// clock and not by the cluster time, whose sources are not authenticated.
+    pub fn rejects_credentials(&self) -> bool {
+        self.estimate().rejects_credentials(Local::read())
+    }
+
     /// Waits for a vote, for 2 s at most, if this machine's clock has just jumped. The jump is correct if a virtual machine was paused, and
     /// a write that is dated without the jump would then expire early.
     pub async fn catch_up(&self) {

@@ -16,6 +16,8 @@ const CORRECTION_MS_MAX: u64 = 3_600_000;
 pub const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
 /// How long a plausible jump must last before it is accepted, if no other machine confirms it. NTP can undo it meanwhile.
 const PROBATION_MS: u64 = 600_000;
+/// The largest clock skew that Kerberos and signed headers tolerate.
+const CREDENTIALS_SKEW_MS_MAX: u64 = 300_000;
 
 /// How far one vote moves the time if this machine's clock does not support the majority. It is ten times the drift of a poor oscillator.
 const SLEW_MS_MAX: i64 = 5;
@@ -112,6 +114,12 @@ impl Estimate {
     /// Whether this machine's clock has jumped since the last vote.
     pub fn is_outdated(&self, local: Local) -> bool {
         !self.wall.agrees(local.wall)
+    }
+
+    /// Whether this machine's clock is outvoted, and so far off that valid credentials look invalid by it.
+    pub fn rejects_credentials(&self, local: Local) -> bool {
+        self.outcome == Outcome::Outvoted
+            && self.reference.distance_ms(local.wall) > CREDENTIALS_SKEW_MS_MAX
     }
 
     /// Updates the estimate from the daemons that have responded.

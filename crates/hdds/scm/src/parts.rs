@@ -266,9 +266,10 @@ impl<'a> Parts<'a> {
         let State { identity, shared, machine, .. } = &self.state;
         let interval = self.safe_mode_log_interval.clone();
         services::start(settings, interval, shared, machine, tasks, stop);
+        let clock = self.service.security.as_ref().map(|_| settings.clock.clone());
         tasks::spawn_tracked(
             tasks,
-            self.service.ha.clone().give_way_without_disk(machine.clone(), stop.clone()),
+            self.service.ha.clone().give_way_while_unfit(machine.clone(), clock, stop.clone()),
         );
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
+use cluster_clock::ClusterClock;
 use hadoop_rpc::server::RpcError;
 use hdds_proto::recovery::Cause;
 use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Reply, Role};
@@ -212,17 +213,20 @@ impl RaftHandle {
         self.buffer.check().and_then(|()| self.server.check_log_space())
     }
 
-    /// Transfers leadership away while `om.db` cannot be written or read, or Ranger's policies, roles or tags are missing.
+    /// Transfers leadership away while `om.db` cannot be written or read, Ranger's policies, roles or tags are missing, or
+    /// the `credentials_clock` of a secure cluster is too wrong.
     pub async fn give_way_while_unfit(
         self: Arc<Self>,
         tables: CurrentTables,
         ranger: Option<Arc<ranger_plugin::Plugin>>,
+        credentials_clock: Option<ClusterClock>,
         stop: CancellationToken,
     ) {
         let is_unfit = || {
             self.buffer.check().is_err()
                 || tables.read_failure(UNFIT_AFTER_FAILED_READ).is_some()
                 || ranger.as_ref().is_some_and(|it| !it.is_complete())
+                || credentials_clock.as_ref().is_some_and(ClusterClock::rejects_credentials)
         };
         stop.run_until_cancelled(self.server.give_way_while(self.group, is_unfit)).await;
     }

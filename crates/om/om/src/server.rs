@@ -468,6 +468,7 @@ fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<Joi
         tasks::spawn(raft.clone().give_way_while_unfit(
             tables.current.clone(),
             service.settings.ranger.clone(),
+            service.credentials_clock().cloned(),
             stop.clone(),
         )),
     ];

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use cluster_clock::ClusterClock;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::command::key::new_blocks::NewBlocks;
@@ -141,7 +142,9 @@ impl Service {
         let Write { kind, request, .. } = write;
         let (prepared, trim) = match prepared {
             Ok(prepared) => prepared,
-            Err(error) => return Ok(error_response(&request, error)),
+            Err(error) => {
+                return self.unless_misdated(error).map(|it| error_response(&request, it));
+            }
         };
         let merge = match kind {
             WriteKind::Commit => request.commit_key_request.as_deref().and_then(Task::after),
@@ -173,6 +176,22 @@ impl Service {
                 Err(RpcError::new(NOT_READY, "The blocks of an earlier attempt are closed"))
             }
         }
+    }
+
+    /// The clock of a secure cluster, in which a wrong one makes this OM reject tickets and certificates.
+    pub(crate) fn credentials_clock(&self) -> Option<&ClusterClock> {
+        self.access.secured.as_ref().map(|_| &self.settings.clock)
+    }
+
+    /// Makes the client fail over if this OM may have failed to reach another daemon because of its own clock.
+    fn unless_misdated(&self, error: OmError) -> Result<OmError, RpcError> {
+        if error.status == Status::InternalError
+            && self.credentials_clock().is_some_and(ClusterClock::rejects_credentials)
+            && let Some(redirect) = self.raft.giving_way(&format!("Its clock is wrong: {error}"))
+        {
+            return Err(redirect);
+        }
+        Ok(error)
     }
 
     /// Prepares a write. For a truncate, also returns the task that trims its last block afterwards.

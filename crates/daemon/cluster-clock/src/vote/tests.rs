@@ -69,6 +69,23 @@ fn two_machines_outvote_one_with_more_daemons_also_after_a_reboot_or_a_first_sta
 }
 
 #[test]
+fn only_a_clock_that_is_outvoted_by_over_five_minutes_rejects_credentials() {
+    for (wall, others, rejects) in [
+        (6 * MINUTE, &[("b", 0), ("c", 0)][..], true),
+        (-YEAR, &[("b", 0), ("c", 0)], true),
+        (4 * MINUTE, &[("b", 0), ("c", 0)], false),
+        (0, &[("b", YEAR), ("c", 0)], false),
+        (YEAR, &[], false),
+    ] {
+        let mut daemon = Daemon::start(0, Basis::Local, 0);
+        daemon.vote(wall, others);
+        assert_eq!(daemon.estimate.rejects_credentials(daemon.local), rejects, "{daemon:?}");
+        daemon.local.wall = Offset(RIGHT);
+        assert!(!daemon.estimate.rejects_credentials(daemon.local), "after the correction");
+    }
+}
+
+#[test]
 fn of_two_machines_the_one_that_has_not_jumped_is_right() {
     let mut daemon = Daemon::start(0, Basis::Local, 0);
     assert_eq!(daemon.vote(0, &[("b", YEAR)]), (0, YEAR), "they have never agreed");

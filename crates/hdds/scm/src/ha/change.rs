@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_clock::ClusterClock;
 use hdds_client::scm::ScmBlockClient;
 use hdds_proto::hdds::AddScmRequestProto;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
@@ -76,9 +77,17 @@ impl HaManager {
     }
 
     /// Transfers leadership away while `scm.db` cannot be written, since this SCM would reject
-    /// every change.
-    pub async fn give_way_without_disk(self, machine: Arc<Machine>, stop: CancellationToken) {
-        let is_unfit = || machine.is_in_trouble();
+    /// every change, or while the `credentials_clock` of a secure cluster is too wrong.
+    pub async fn give_way_while_unfit(
+        self,
+        machine: Arc<Machine>,
+        credentials_clock: Option<ClusterClock>,
+        stop: CancellationToken,
+    ) {
+        let is_unfit = || {
+            machine.is_in_trouble()
+                || credentials_clock.as_ref().is_some_and(ClusterClock::rejects_credentials)
+        };
         stop.run_until_cancelled(self.raft().give_way_while(self.group(), is_unfit)).await;
     }
 
