@@ -266,6 +266,8 @@ def test_full_disks_fail_no_request(clusters, unstarted, note):
     """The disks of the leading OM, an SCM and a datanode fill up. No request fails, status names all three, and none needs a restart."""
     unstarted.mount_disks(clusters, DISK_BYTES)
     cluster = unstarted.start_with_objects()
+    # A member that has not received the log yet would be a second fault, because its vote does not count.
+    cluster.await_ready(*cluster.managers)
     cluster.expect_errors(*logs.DISK_FULL)
     om = cluster.leader("ozoneManagers")
     # The daemons of a machine share its disk.
