@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::hello::{Hello, Opening};
-use super::{Bond, Header, SUBFLOWS, switch_of, window};
+use super::{Bond, Header, SUBFLOWS, round_trip, switch_of, window};
 use crate::dial::Tcp;
 
 /// Below this round trip, one connection carries more than 6 Gbit/s.
@@ -130,7 +130,8 @@ async fn connect_all(
     let connect = || async {
         let began = Instant::now();
         let stream = tcp.configured(TcpStream::connect(server).await?)?;
-        io::Result::Ok((began.elapsed() >= round_trip_min).then_some(stream))
+        let round_trip = round_trip::of(&stream).unwrap_or_else(|| began.elapsed());
+        io::Result::Ok((round_trip >= round_trip_min).then_some(stream))
     };
     let Some(first) = connect().await? else { return Ok(None) };
     let others = try_join_all((1..SUBFLOWS).map(|_| connect())).await?;
@@ -199,5 +200,26 @@ impl AsyncWrite for Dialed {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.bond.poll_each(|stream| stream.poll_shutdown(cx))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::pin::pin;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_waits_for_a_core_does_not_take_a_short_link_for_a_long_one() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap();
+        let mut connecting = pin!(connect_all(Tcp::default(), server, LONG_ROUND_TRIP));
+        let starved = poll_fn(|cx| {
+            let progress = connecting.poll_unpin(cx);
+            std::thread::sleep(2 * LONG_ROUND_TRIP);
+            progress
+        });
+        assert!(starved.await.unwrap().is_none());
     }
 }

@@ -14,6 +14,7 @@
 mod accepted;
 mod dialed;
 mod hello;
+mod round_trip;
 #[cfg(test)]
 mod tests;
 mod window;
