@@ -5,6 +5,7 @@ of a period, in the containers that existed at its beginning: in newer ones, del
 """
 
 import collections
+import contextlib
 import itertools
 import os
 import pathlib
@@ -46,6 +47,15 @@ def excesses(before: Usage, after: Usage, written_bytes: int) -> list[str]:
     return found
 
 
+def kinds_of_descriptors(pid: int) -> collections.Counter[str]:
+    """Counts the descriptors of a process by their targets' names without digits, which tells a leak of sockets from one of files."""
+    kinds: collections.Counter[str] = collections.Counter()
+    for descriptor in pathlib.Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            kinds[re.sub(r"\d+", "", descriptor.readlink().name)] += 1
+    return kinds
+
+
 class Soak(Fault):
     """Repeats faults under a steady load.
 
@@ -82,17 +92,20 @@ class Soak(Fault):
         samples, end, self.written_bytes = collections.defaultdict(list), time.monotonic() + PERIOD_SECONDS, 0
         # The archive is left out, because it keeps its states for days.
         containers = list(self.site.admin.containers())
+        survivors = [name for name in self.site.processes if name not in crashing]
         while time.monotonic() < end:
             self.site.admin.close_containers(with_archive=True)
             self.disturb(choice, crashing)
             self.run.await_recovery()
             self.site.await_ready(*crashing)
             time.sleep(choice.uniform(10, 30))
-            for key, value in self.usage([name for name in self.site.processes if name not in crashing]).items():
+            for key, value in self.usage(survivors).items():
                 samples[key].append(value)
         stored = [block_bytes(self.site, name) for name in self.site.datanodes]
         samples[SPACE, "all datanodes"] = [sum(held[id] for held in stored for id in containers) / MB]
         self.run.log(", ".join(f"{resource} of {name}: {statistics.median(values):.0f}" for (resource, name), values in sorted(samples.items())))
+        for name in survivors:
+            self.run.log(f"{DESCRIPTORS} of {name}: {dict(kinds_of_descriptors(self.site.processes[name].child.pid).most_common())}")
         return samples
 
     def disturb(self, choice: random.Random, crashing: list[str]) -> None:
