@@ -11,6 +11,7 @@ from tests.simulation import catalog
 from tests.simulation.layouts import LAYOUTS
 from tests.simulation.oracle.history import History
 from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency, note_timeout
+from tests.simulation.oracle.sectors import SECTOR, Sectors
 from tests.simulation.oracle.synced import Bounds, SyncedFile
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.plan import REAL_TIME, Plan, Scope, generate
@@ -161,3 +162,18 @@ def test_a_read_at_the_instant_of_an_acknowledgement_must_see_it(monkeypatch):
         file.acknowledge(version)
     assert allowed(history) == {"new"}
     assert file.possible(7.0) == [Bounds(6, b"synced")]
+
+
+def test_a_read_of_a_disk_need_not_see_a_write_that_begins_while_it_is_checked():
+    sectors, began = Sectors("disk", bytes(2 * SECTOR)), time.monotonic()
+    sectors.write(0, b"unflushed")
+
+    class ReadBesideGuest(bytes):
+        def __getitem__(self, place):
+            sectors.write(SECTOR, b"later")
+            return super().__getitem__(place)
+
+    sectors.check(0, ReadBesideGuest(2 * SECTOR), began)
+    sectors.flush()
+    with pytest.raises(Violation, match="lost"):
+        sectors.check(SECTOR, bytes(SECTOR), time.monotonic() + 1)

@@ -38,13 +38,15 @@ class Sectors:
         """Checks the result of a read. If `since` is given, the result may lack any write that was not durable at that time."""
         if data == self.data[offset : offset + len(data)]:
             return
-        earlier = [old for old in self.overwritten if since is not None and old.flushed >= since]
+        # In real time, the guest's thread can record a write during the comparison.
+        known = self.frozen()
+        earlier = [old for old in known.overwritten if since is not None and old.flushed >= since]
         for at in range(offset, offset + len(data), SECTOR):
             sector = data[at - offset : at - offset + SECTOR]
-            if not self.data.startswith(sector, at) and not self._had(earlier, at, sector):
-                is_known = self._had(self.overwritten, at, sector)
-                rule = "bytes: an acknowledged write is lost or undone" if is_known else "bytes: a read returns what was never written"
-                raise Violation(rule, f"{self.name} has {sector[:8].hex()} instead of {self.data[at : at + 8].hex()} in the sector at {at}")
+            if not known.data.startswith(sector, at) and not self._had(earlier, at, sector):
+                was_written = self._had(known.overwritten, at, sector)
+                rule = "bytes: an acknowledged write is lost or undone" if was_written else "bytes: a read returns what was never written"
+                raise Violation(rule, f"{self.name} has {sector[:8].hex()} instead of {known.data[at : at + 8].hex()} in the sector at {at}")
 
     @staticmethod
     def _had(earlier: list[Overwritten], at: int, sector: bytes) -> bool:
