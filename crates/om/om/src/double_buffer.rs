@@ -266,6 +266,7 @@ impl Shared {
                 tracing::error!(%error, "failed to flush transactions to om.db; check its disk");
                 if error.is_lasting() {
                     tracing::error!(
+                        %error,
                         "unrecoverable write error in om.db; this Ozone Manager stops. A restart replays the Raft log; if it fails again, \
                          replace this member or restore a backup (docs/recover/recovery.md)"
                     );
