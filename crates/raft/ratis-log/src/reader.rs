@@ -1,9 +1,12 @@
 //! Reads log entries from the segment files, concurrently with the writer.
+//!
+//! No lock is held during I/O, so a segment may be renamed, or lose its tail, while it is read. Neither affects the entries that stay.
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ozone_host::OpenMode;
+use ozone_host::{File, OpenMode};
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
@@ -85,22 +88,16 @@ impl LogReader {
         bytes: &mut usize,
         out: &mut Vec<LogEntryProto>,
     ) -> Result<(), LogError> {
-        let (path, mark, segment_next, segment_bytes) = {
+        let (names, mark, segment_next, segment_bytes) = {
             let segments = self.segments.lock();
             let segment = segments.find(index).ok_or(LogError::NotFound {
                 index,
                 first: segments.first(),
                 next: segments.next,
             })?;
-            (
-                self.current.path.join(segment.name()),
-                segment.mark(index),
-                segment.next,
-                segment.bytes,
-            )
+            (segment.possible_names(), segment.mark(index), segment.next, segment.bytes)
         };
-        let file =
-            self.current.host.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;
+        let (path, file) = self.open_either(names)?;
         let (mut at, mut offset) = mark;
         let mut buffer = Vec::new();
         let mut used = 0;
@@ -132,18 +129,46 @@ impl LogReader {
                     used = 0;
                     let want = needed.max(READ_BYTES) as u64;
                     let left = segment_bytes.saturating_sub(offset);
-                    if left < needed as u64 || left == 0 {
+                    buffer.resize(want.min(left) as usize, 0);
+                    read_available(&file, &mut buffer, offset)
+                        .map_err(LogError::io("read", &path))?;
+                    if buffer.len() < needed.max(1) {
                         return Err(corrupt(&path, offset, format!("entry {at} is truncated")));
                     }
-                    buffer.resize(want.min(left) as usize, 0);
-                    file.read_exact_at(&mut buffer, offset).map_err(LogError::io("read", &path))?;
                 }
             }
         }
         Ok(())
     }
+
+    /// Opens a segment under the first of its names that exists.
+    fn open_either(&self, names: [String; 2]) -> Result<(PathBuf, File), LogError> {
+        let [known, renamed] = names.map(|name| self.current.path.join(name));
+        let open = |path: &Path| self.current.host.open(path, OpenMode::Read);
+        match open(&known) {
+            Ok(file) => Ok((known, file)),
+            Err(error) => match (error.kind() == io::ErrorKind::NotFound).then(|| open(&renamed)) {
+                Some(Ok(file)) => Ok((renamed, file)),
+                _ => Err(LogError::io("open", &known)(error)),
+            },
+        }
+    }
 }
 
-fn corrupt(path: &std::path::Path, offset: u64, reason: String) -> LogError {
+/// Fills `buffer` from `offset` on, and shortens it if the file ends before.
+fn read_available(file: &File, buffer: &mut Vec<u8>, offset: u64) -> io::Result<()> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
+            Ok(0) => buffer.truncate(filled),
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn corrupt(path: &Path, offset: u64, reason: String) -> LogError {
     LogError::Corrupt { path: path.to_owned(), offset, reason }
 }

@@ -54,7 +54,16 @@ impl Segment {
 
     /// The segment's file name, which differs between open and closed segments.
     pub fn name(&self) -> String {
-        if self.closed {
+        self.name_if(self.closed)
+    }
+
+    /// The segment's name, and the one that its file has between a rename and the update of this index.
+    pub fn possible_names(&self) -> [String; 2] {
+        [self.closed, !self.closed].map(|closed| self.name_if(closed))
+    }
+
+    fn name_if(&self, closed: bool) -> String {
+        if closed {
             format!("log_{}-{}", self.first, self.next.saturating_sub(1))
         } else {
             format!("log_inprogress_{}", self.first)

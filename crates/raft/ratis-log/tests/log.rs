@@ -283,6 +283,51 @@ fn conflicting_entries_are_replaced_also_across_segments() {
     }
 }
 
+/// The files are changed by hand, so that the reader sees what it would if the writer were descheduled at each step.
+#[test]
+fn a_reader_follows_a_segment_through_the_steps_of_a_truncation() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::open(folder.path()).unwrap();
+    let mut opened = open(&disk, LogSettings::default()).unwrap();
+    opened.append(&entries(1, 0..5));
+    let reader = opened.log.reader().clone();
+    let (kept_bytes, read_up_to) = (reader.bytes(), |to| reader.read(0, to, 100, usize::MAX));
+    opened.append(&entries(1, 5..10));
+    let [in_progress, closed] =
+        ["log_inprogress_0", "log_0-9"].map(|name| current(folder.path()).join(name));
+
+    fs::rename(&in_progress, &closed).unwrap();
+    assert_eq!(read_up_to(10).unwrap(), entries(1, 0..10));
+    fs::rename(&closed, &in_progress).unwrap();
+    let ticket = opened.log.roll();
+    opened.wait(ticket).unwrap();
+
+    fs::rename(&closed, &in_progress).unwrap();
+    assert_eq!(read_up_to(10).unwrap(), entries(1, 0..10));
+    fs::File::options().write(true).open(&in_progress).unwrap().set_len(kept_bytes).unwrap();
+    assert_eq!(read_up_to(5).unwrap(), entries(1, 0..5));
+    assert!(matches!(read_up_to(6), Err(LogError::Corrupt { .. })));
+}
+
+#[test]
+fn entries_that_stay_are_readable_while_the_tail_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::open(folder.path()).unwrap();
+    let mut opened = open(&disk, LogSettings::default()).unwrap();
+    opened.append(&entries(1, 0..200));
+    let reader = opened.log.reader().clone();
+    let writer = std::thread::spawn(move || {
+        for end in (1..200).rev() {
+            let ticket = opened.log.truncate(end);
+            opened.wait(ticket).unwrap();
+        }
+    });
+    while !writer.is_finished() {
+        assert_eq!(reader.read(0, 1, 1, usize::MAX).unwrap(), entries(1, 0..1));
+    }
+    writer.join().unwrap();
+}
+
 #[test]
 fn after_an_installed_snapshot_the_log_starts_behind_it() {
     let folder = tempfile::tempdir().unwrap();
