@@ -130,14 +130,12 @@ public class SecureMigration {
     report(name + " in " + root + ": " + count + " actions, of which HDFS denies " + denied);
   }
 
-  /** The rule of docs/clients/permissions.md, applied to HDFS: a file that its owner overwrites keeps its mode, group and ACL. */
+  /** The rule of docs/clients/permissions.md, applied to HDFS: an overwritten file keeps its owner, group, mode and ACL. */
   private String overwriteWithoutMode(String user, Path path) throws Exception {
     AclStatus old = source.getAclStatus(path);
     String verdict = attempt("source", user, SecureAccess.Action.OVERWRITE, path.toString());
-    if (old.getOwner().equals(user)) {
-      source.setOwner(path, null, old.getGroup());
-      source.setAcl(path, AclUtil.getAclFromPermAndEntries(old.getPermission(), old.getEntries()));
-    }
+    source.setOwner(path, old.getOwner(), old.getGroup());
+    source.setAcl(path, AclUtil.getAclFromPermAndEntries(old.getPermission(), old.getEntries()));
     return verdict;
   }
 
