@@ -130,8 +130,8 @@ impl LogReader {
                     let want = needed.max(READ_BYTES) as u64;
                     let left = segment_bytes.saturating_sub(offset);
                     buffer.resize(want.min(left) as usize, 0);
-                    read_available(&file, &mut buffer, offset)
-                        .map_err(LogError::io("read", &path))?;
+                    let count = file.read_up_to_end_at(&mut buffer, offset);
+                    buffer.truncate(count.map_err(LogError::io("read", &path))?);
                     if buffer.len() < needed.max(1) {
                         return Err(corrupt(&path, offset, format!("entry {at} is truncated")));
                     }
@@ -147,26 +147,13 @@ impl LogReader {
         let open = |path: &Path| self.current.host.open(path, OpenMode::Read);
         match open(&known) {
             Ok(file) => Ok((known, file)),
-            Err(error) => match (error.kind() == io::ErrorKind::NotFound).then(|| open(&renamed)) {
-                Some(Ok(file)) => Ok((renamed, file)),
-                _ => Err(LogError::io("open", &known)(error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => match open(&renamed) {
+                Ok(file) => Ok((renamed, file)),
+                Err(_) => Err(LogError::io("open", &known)(error)),
             },
+            Err(error) => Err(LogError::io("open", &known)(error)),
         }
     }
-}
-
-/// Fills `buffer` from `offset` on, and shortens it if the file ends before.
-fn read_available(file: &File, buffer: &mut Vec<u8>, offset: u64) -> io::Result<()> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
-            Ok(0) => buffer.truncate(filled),
-            Ok(count) => filled += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 fn corrupt(path: &Path, offset: u64, reason: String) -> LogError {

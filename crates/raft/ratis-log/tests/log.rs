@@ -310,7 +310,7 @@ fn a_reader_follows_a_segment_through_the_steps_of_a_truncation() {
 }
 
 #[test]
-fn entries_that_stay_are_readable_while_the_tail_is_replaced() {
+fn entries_that_stay_are_readable_while_the_tail_is_truncated() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let mut opened = open(&disk, LogSettings::default()).unwrap();
