@@ -14,7 +14,7 @@ mod schemas {
     include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
 }
 
-pub use permission::{Access, Permission, STICKY};
+pub use permission::{Access, Permission, STICKY, SUPERUSER};
 pub use requests::CallOrigin;
 pub use schemas::inode::change::Action;
 pub use schemas::inode::query::Question;

@@ -8,6 +8,9 @@ use crate::{Creation, Umask};
 /// The sticky bit. In a directory that has it, only the owner of the directory or of an entry may delete or rename that entry.
 pub const STICKY: u32 = 0o1000;
 
+/// The bit of [`crate::Question::Access`] with which the caller must also be a superuser. An OM that does not know it ignores it.
+pub const SUPERUSER: u32 = 0o10;
+
 /// A set of the bits `rwx`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Access(u32);

@@ -121,6 +121,7 @@ impl Query {
         let own = match &self.question {
             Some(Question::Locate(id)) => return format!("objectId={id}"),
             Some(Question::Renew(client)) => return format!("client={client:.512}"),
+            Some(Question::Access(crate::SUPERUSER)) => "access=superuser".to_owned(),
             Some(Question::Access(bits)) => format!("access={}", Access::from_bits(*bits).symbol()),
             Some(Question::Diff(it)) => format!("fromSnapshot={}, toSnapshot={}", it.from, it.to),
             _ => return format!("key={}", self.path),

@@ -25,7 +25,7 @@ impl NamenodeCall<'_> {
     }
 
     pub(super) async fn allow_snapshot(&self, path: Text) -> Result<Empty> {
-        self.namespace.snapshottable(&self.path(&path.text).await?).await.map(|_| Empty {})
+        self.namespace.allow_snapshot(&self.path(&path.text).await?).await.map(|()| Empty {})
     }
 
     pub(super) async fn snapshots(&self, path: Text) -> Result<SnapshotsReply> {

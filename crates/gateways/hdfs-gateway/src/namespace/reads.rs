@@ -1,6 +1,6 @@
 //! The calls that change nothing.
 
-use om_proto::inode::{Access, Empty, Entry, Names, Question, Summary, Xattr};
+use om_proto::inode::{Access, Empty, Entry, Names, Question, SUPERUSER, Summary, Xattr};
 use ozone_client::fs::FileHandle;
 
 use super::path::RESERVED;
@@ -39,6 +39,11 @@ impl Namespace {
     /// Returns the status of a path, or fails if the user lacks this access.
     pub async fn access(&self, path: &Path, access: Access) -> Result<Entry> {
         self.entry(path, Question::Access(access.bits())).await
+    }
+
+    /// Fails unless the user is a superuser of the path's bucket.
+    pub(super) async fn check_superuser(&self, path: &Path) -> Result<()> {
+        self.entry(path, Question::Access(SUPERUSER)).await.map(drop)
     }
 
     /// Returns the status of a file, or fails if the path is a directory.

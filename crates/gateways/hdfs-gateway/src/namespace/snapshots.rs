@@ -70,7 +70,7 @@ impl Namespace {
     }
 
     /// Fails unless the path is a bucket. Returns its volume and name, and a client that accepts HDFS's snapshot names.
-    pub async fn snapshottable(&self, path: &Path) -> Result<(String, String, OzoneClient)> {
+    async fn snapshottable(&self, path: &Path) -> Result<(String, String, OzoneClient)> {
         if !self.status(path).await?.is_directory {
             return Err(Class::NotDirectory.with(format!("`{}': Is not a directory", path.text)));
         }
@@ -80,6 +80,12 @@ impl Namespace {
             bucket,
             self.fs.client().for_call(self.origin.unwrap_or_else(|| CallOrigin(rand::random()))),
         ))
+    }
+
+    /// Changes nothing, since a bucket is always snapshottable, but fails for the users for whom it fails on HDFS.
+    pub async fn allow_snapshot(&self, path: &Path) -> Result<()> {
+        self.check_superuser(path).await?;
+        self.snapshottable(path).await.map(drop)
     }
 
     /// Creates a snapshot, and returns its path.

@@ -255,7 +255,7 @@ pub async fn change(
             let sources = Vec::from_iter(call.required("sources")?.split(',').map(str::to_owned));
             namespace.concat(&call.path, &sources).await.map(|()| None)
         }
-        ("PUT", "ALLOWSNAPSHOT") => namespace.snapshottable(path).await.map(|_| None),
+        ("PUT", "ALLOWSNAPSHOT") => namespace.allow_snapshot(path).await.map(|()| None),
         ("PUT", "CREATESNAPSHOT") => Ok(Some(
             json!({"Path": namespace.create_snapshot(path, call.text("snapshotname")).await?}),
         )),

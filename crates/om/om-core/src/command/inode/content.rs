@@ -108,6 +108,9 @@ impl Call<'_> {
             }
             paths.push(source);
         }
+        if paths.iter().map(|path| &path.name).collect::<FxHashSet<_>>().len() < paths.len() {
+            return invalid("concat: at least two of the source files are the same".to_owned());
+        }
         let mut seen = FxHashSet::default();
         for path in &paths {
             let file = existing_file(path)?;
@@ -118,7 +121,7 @@ impl Call<'_> {
             )?;
             if !key::blocks(file).all(|block| seen.insert(block_of(block))) {
                 return invalid(format!(
-                    "concat: {path} is named twice, or was restored with the blocks of another of the files"
+                    "concat: {path} was restored with the blocks of another of the files"
                 ));
             }
         }

@@ -172,6 +172,9 @@ impl Call<'_> {
             Question::Diff(diff) => reply.differences = self.diff(name, diff)?,
             Question::List(after) => (reply.entries, reply.has_more) = self.list(name, after)?,
             Question::Access(bits) => {
+                if bits & om_proto::inode::SUPERUSER != 0 {
+                    self.check_superuser()?;
+                }
                 let path = self.resolve(name)?;
                 self.may.leaf(&path, Access::from_bits(*bits))?;
                 reply.entries.push(entry(existing(&path)?, self.user));

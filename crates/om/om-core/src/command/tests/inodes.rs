@@ -99,6 +99,17 @@ fn a_cancelled_token_is_forgotten_a_day_after_its_expiry() {
 }
 
 #[test]
+fn concat_rejects_a_repeated_source_in_the_words_of_hdfs() {
+    let mut om = Om::with_hsync(TREE);
+    om.put("target", 1);
+    om.put("source", 1);
+    let names = om_proto::inode::Names { names: vec!["source".into(); 2] };
+    let (status, message) = om.rejected(change("target", Action::Concat(names)));
+    assert_eq!(status, Status::InvalidRequest);
+    assert_eq!(message, "concat: at least two of the source files are the same");
+}
+
+#[test]
 fn a_create_without_overwrite_starts_no_recovery_of_an_ozone_clients_file() {
     let mut om = Om::with_hsync(TREE);
     let open = *om.ok(create_key("log", 9)).create_key_response.unwrap();

@@ -134,6 +134,12 @@ fn only_superusers_reach_keys_without_their_paths() {
 }
 
 #[test]
+fn only_superusers_pass_the_check_for_a_superuser() {
+    let check = query("", Question::Access(om_proto::inode::SUPERUSER));
+    excludes_bob([0o777, 0o666], Some(USER), |_| vec![check.clone()]);
+}
+
+#[test]
 fn without_acls_nobody_takes_or_deletes_the_bucket() {
     let om = &mut Home::new(false, [0o700, 0o600]).om;
     let (volume_name, bucket_name) = ("vol".into(), "buck".into());
