@@ -14,6 +14,9 @@ use crate::archive::Recording;
 /// The block cache of a command, and of an OM that cannot tell how much memory it has.
 pub(crate) const CACHE_BYTES_SMALL: usize = 64 << 20;
 
+/// The flushed write-ahead logs that are kept for `DBUpdates`. Without them, Java Ozone's Recon downloads all of `om.db` after each flush.
+const RETAINED_WAL_BYTES_MAX: u64 = 256 << 20;
+
 /// Returns the path of `om.db` in an OM's database directory.
 pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join("om.db")
@@ -50,7 +53,11 @@ pub(crate) fn open(
     block_cache_bytes: usize,
     recording: Option<&Recording>,
 ) -> Result<TableCache, DbError> {
-    let limits = RocksSettings { block_cache_bytes, ..RocksSettings::default() };
+    let limits = RocksSettings {
+        block_cache_bytes,
+        retained_wal_bytes_max: RETAINED_WAL_BYTES_MAX,
+        ..RocksSettings::default()
+    };
     let mut store = open_store(directory, limits)?;
     recording.map(|it| it.attach(&mut store)).transpose()?;
     parts::import(&store)?;

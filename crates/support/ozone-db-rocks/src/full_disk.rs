@@ -14,7 +14,9 @@ use ozone_host::{Host, OpenMode};
 use rust_rocksdb::{DB, LogLevel};
 
 use crate::statistics::{JobListener, Statistics};
-use crate::{RocksSettings, error, families, family_names, options, recover_manifest};
+use crate::{
+    RocksSettings, error, families, family_names, options, recover_manifest, retained_logs,
+};
 
 /// With fewer free bytes, RocksDB's text logs are emptied, no new one is written, and nothing is preallocated.
 const AMPLE_FREE_BYTES_MIN: u64 = 64 << 20;
@@ -39,12 +41,16 @@ pub(crate) fn open(
         options.set_callback_logger(LogLevel::Fatal, |_, _| ());
         options.set_allow_fallocate(false);
         empty_text_logs(path);
+        retained_logs::remove_all(path, settings);
     }
     recover_manifest(path)?;
     let names = family_names(path, tables, &options)?;
     let families = || families(names.clone(), settings);
     let writable = |options: &_| match DB::open_cf_descriptors(options, path, families()) {
-        Ok(db) => Ok(Handle { db, no_space: None }),
+        Ok(db) => {
+            retained_logs::remove_all(path, settings);
+            Ok(Handle { db, no_space: None })
+        }
         Err(cause) => Err(error(path, cause.to_string())),
     };
     match writable(&options) {

@@ -10,6 +10,7 @@ mod compaction;
 mod full_disk;
 mod manifest;
 mod recovery;
+mod retained_logs;
 mod statistics;
 
 use std::collections::BTreeSet;
@@ -83,6 +84,8 @@ pub struct RocksSettings {
     pub write_buffer_bytes: usize,
     /// The size of all write-ahead logs, in bytes, above which the tables with rows in the oldest are flushed.
     pub wal_bytes_max: u64,
+    /// The size of the flushed write-ahead logs, in bytes, that are kept at most for [`Store::updates_since`]: see `retained_logs.rs`.
+    pub retained_wal_bytes_max: u64,
     /// Flush all tables together, so that writes without a log stay consistent with each other.
     pub atomic_flush: bool,
     /// Open files kept at most; -1 keeps all.
@@ -106,6 +109,7 @@ impl Default for RocksSettings {
             block_cache_bytes: 64 << 20,
             write_buffer_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
+            retained_wal_bytes_max: 0,
             atomic_flush: false,
             open_files_max: 1024,
             progress: None,
@@ -124,6 +128,8 @@ pub struct RocksStore {
     settings: RocksSettings,
     statistics: Arc<Statistics>,
     last_read_failure: Mutex<Option<(Instant, DbError)>>,
+    /// When the retained write-ahead logs were last pruned.
+    pruned: Mutex<Instant>,
     observer: Option<Arc<dyn WriteObserver>>,
     /// A read-only database opens its files there for as long as it is used.
     readable: Option<Readable>,
@@ -189,6 +195,7 @@ impl RocksStore {
             settings: settings.clone(),
             statistics,
             last_read_failure: Mutex::default(),
+            pruned: Mutex::new(Instant::now()),
             observer: None,
             readable: None,
         }
@@ -249,6 +256,7 @@ impl RocksStore {
         if durability == Durability::Memory {
             self.opened.note_unlogged();
         }
+        self.prune_logs_if_due();
         self.note_tried(batch);
         // Edits are idempotent, so the batch can safely be retried.
         self.insist(|db| {
@@ -571,6 +579,10 @@ fn options(settings: &RocksSettings) -> Options {
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size(8 << 20);
     options.set_max_total_wal_size(settings.wal_bytes_max);
+    if settings.retained_wal_bytes_max > 0 {
+        // Any lifetime makes RocksDB keep flushed logs. With this one, only `retained_logs.rs` removes them.
+        options.set_wal_ttl_seconds(u64::MAX);
+    }
     options.set_allow_fallocate(settings.preallocates);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     options

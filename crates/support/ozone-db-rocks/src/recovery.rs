@@ -23,7 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use rust_rocksdb::DB;
 
 use crate::full_disk::{Handle, is_full_disk, open};
-use crate::{RocksStore, error, known};
+use crate::{RocksStore, error, known, retained_logs};
 
 /// How long a reopen waits for readers to finish.
 const READERS_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -179,6 +179,9 @@ impl RocksStore {
         }
         // A full disk is probed each time, since the caller may just have freed space. Readers do not wait for that.
         let is_full = is_full_disk(reason);
+        if is_full {
+            retained_logs::remove_all(&self.path, &self.settings);
+        }
         if is_full && probe(&self.path, FULL_DISK_PROBE_BYTES).is_err()
             || self.opened.tried.lock().is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL)
         {
