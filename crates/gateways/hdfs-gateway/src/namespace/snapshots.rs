@@ -99,15 +99,7 @@ impl Namespace {
     pub async fn rename_snapshot(&self, path: &Path, old: &str, new: &str) -> Result<()> {
         let (volume, bucket, client) = self.snapshottable(path).await?;
         match Box::pin(client.rename_snapshot(&volume, &bucket, old, new)).await {
-            Err(error)
-                if old == new
-                    && matches!(
-                        error.status(),
-                        Some(Status::FileAlreadyExists | Status::FileNotFound)
-                    ) =>
-            {
-                Ok(())
-            }
+            Err(error) if old == new && error.status() == Some(Status::FileAlreadyExists) => Ok(()),
             renamed => renamed.map_err(failed),
         }
     }
