@@ -1,4 +1,4 @@
-"""A named policy, a group, a disabled user, a stored guard, and files that were appended to, one of them erasure-coded."""
+"""A named policy, a group, a disabled user, a stored guard, files that were appended to, one of them erasure-coded, and the root of a snapshot."""
 
 import json
 
@@ -7,6 +7,7 @@ from tests.released.cluster import Released
 READS = {"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::minutes/*"}}
 LINES = [f"line {number}\n".encode() for number in range(12)]
 LOGS = {"/vol6/replicated": "--type RATIS --replication THREE", "/vol6/coded": "--type EC --replication rs-3-2-1024k"}
+SNAPSHOTTED = "/vol6/replicated"
 
 
 def fill(cluster: Released) -> None:
@@ -23,6 +24,9 @@ def fill(cluster: Released) -> None:
         cluster.webhdfs("PUT", f"{bucket}/log", "CREATE&data=true", LINES[0])
         for line in LINES[1:]:
             cluster.webhdfs("POST", f"{bucket}/log", "APPEND&data=true", line)
+    cluster.webhdfs("PUT", SNAPSHOTTED, "SETPERMISSION&permission=711")
+    cluster.ozone(f"sh snapshot create {SNAPSHOTTED} closed")
+    cluster.webhdfs("PUT", SNAPSHOTTED, "SETPERMISSION&permission=755")
 
 
 def check(cluster: Released) -> None:
@@ -32,3 +36,4 @@ def check(cluster: Released) -> None:
     assert "access-control  enabled" in cluster.ozone("admin guard show")
     for bucket in LOGS:
         assert cluster.webhdfs("GET", f"{bucket}/log", "OPEN") == b"".join(LINES)
+    assert json.loads(cluster.webhdfs("GET", f"{SNAPSHOTTED}/.snapshot/closed", "GETFILESTATUS"))["FileStatus"]["permission"] == "711"

@@ -22,7 +22,7 @@ impl FeatureLevel {
     pub const INTEGRITY: Self = Self(4);
     /// The changes of [`om_proto::identity`].
     pub const IDENTITIES: Self = Self(5);
-    /// Users of one account, stored guards, named policies and groups. A transaction that widens the permissions of a key
+    /// Users of one account, stored guards, named policies and groups, and the roots of snapshots. A transaction that widens the permissions of a key
     /// without declaring it is rejected.
     pub const ACCOUNT: Self = Self(6);
     /// The highest level that this release applies.

@@ -11,6 +11,7 @@ pub(crate) mod history;
 pub(crate) mod inodes;
 pub(crate) mod journal;
 pub mod layout;
+pub(crate) mod snapshot_roots;
 pub(crate) mod status;
 pub(crate) mod uploads;
 

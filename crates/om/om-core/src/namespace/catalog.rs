@@ -81,6 +81,12 @@ impl Catalog {
         self.chains.get(bucket).into_iter().flat_map(BTreeMap::values)
     }
 
+    /// The id of the snapshot that began an epoch of the bucket `/<volume>/<bucket>/`.
+    pub fn id_at_epoch(&self, bucket: &[u8], epoch: u64) -> Option<Uuid> {
+        let (_, entry) = self.chains.get(bucket)?.range((epoch, (i64::MIN, i64::MIN))..).next()?;
+        (entry.epoch == epoch).then_some(entry.id)
+    }
+
     pub fn states(&self) -> impl Iterator<Item = &BucketState> {
         self.states.values().map(|(state, _)| state)
     }

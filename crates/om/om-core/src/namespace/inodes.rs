@@ -12,7 +12,7 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
 use crate::namespace::layout::Bucket;
-use crate::namespace::{Namespace, each_row};
+use crate::namespace::{Namespace, each_row, snapshot_roots};
 use crate::rows::{attributes, tables};
 
 /// The maximum length of an object id in a row key, with its slash.
@@ -169,7 +169,7 @@ impl InodePath {
         let parts = bytes.split(|byte| *byte == b'/').skip(name.is_empty().into());
         let (depth, mut parent, mut row) = (parts.clone().count(), bucket.id(), bucket.rows());
         let (mut inodes, prefix) = (Vec::with_capacity(depth.min(16) + 1), row.len());
-        inodes.push(Inode::Root(bucket.info.clone()));
+        inodes.push(Inode::Root(snapshot_roots::of_view(ns, bucket)?));
         row.reserve(ID_BYTES_MAX + name.len());
         let mut file_row = None;
         for part in parts {

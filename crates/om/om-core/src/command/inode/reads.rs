@@ -7,7 +7,7 @@ use om_proto::inode::{
     property,
 };
 use om_proto::open_file::{self, Holder};
-use om_proto::{Status, snapshot};
+use om_proto::{SnapshotInfo, Status, snapshot};
 
 use super::{Call, check_name, existing, leases, rejected, tokens, tree};
 use crate::FeatureLevel;
@@ -20,6 +20,7 @@ use crate::namespace::derived::{self, locations};
 use crate::namespace::history::View;
 use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
+use crate::namespace::snapshot_roots;
 use crate::rows::{attributes, key, replication, tables};
 use crate::rules::operation;
 use crate::rules::quota::directories::quota_of;
@@ -226,7 +227,7 @@ impl Call<'_> {
         Ok((entries, !is_complete))
     }
 
-    /// Answers a query about `.snapshot`, which has no row. Each snapshot appears in it with the attributes of the root.
+    /// Answers a query about `.snapshot`, which has no row. Each snapshot appears in it with the attributes of its root.
     fn snapshot_directory(&self, question: &Question) -> Result<Reply, Failure> {
         let path = self.resolve("")?;
         self.may.leaf(&path, Access::EXECUTE)?;
@@ -237,13 +238,17 @@ impl Call<'_> {
                 let active = snapshots::of_bucket(self.ns, self.bucket)?
                     .into_iter()
                     .filter(|it| snapshots::is_active(it) && it.name() > after.as_str());
-                active
-                    .map(|snapshot| Entry {
+                let describe = |snapshot: SnapshotInfo| {
+                    let root =
+                        snapshot_roots::of_snapshot(self.ns, self.bucket, snapshot.snapshot_id)?;
+                    Ok(Entry {
                         name: snapshot.name().to_owned(),
                         modification_time: snapshot.creation_time(),
-                        ..root.clone()
+                        is_root: false,
+                        ..entry(&Inode::Root(root), self.user)
                     })
-                    .collect()
+                };
+                active.map(describe).collect::<Result<_, Failure>>()?
             }
             _ => {
                 return rejected(

@@ -11,9 +11,9 @@ use super::{bucket_to_manage, real_names};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::namespace::Namespace;
 use crate::namespace::cache::Applied;
 use crate::namespace::layout::Bucket;
+use crate::namespace::{Namespace, snapshot_roots};
 use crate::rows::{replication, tables};
 use crate::rules::snapshots::{self, checkpoints, migration, open_files};
 
@@ -82,6 +82,10 @@ impl Write for CreateSnapshotRequest {
             && let Some(measured) = tx.extension().open_files
         {
             open_files::record(tx.ns, &bucket, tx.at.index, &measured)?;
+        }
+        // The root comes first, because a reader takes no lock and must find it once it has found the snapshot.
+        if let Some(id) = info.snapshot_id {
+            snapshot_roots::record(tx.ns, &bucket, id, info.creation_time());
         }
         tx.ns.put(&tables::SNAPSHOT, row, &info);
         tx.reply.create_snapshot_response =

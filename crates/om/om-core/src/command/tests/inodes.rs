@@ -5,6 +5,7 @@ mod overwrites;
 mod protected;
 mod quotas;
 mod requests;
+mod snapshot_roots;
 
 use om_proto::extended::Extended;
 use om_proto::inode::{

@@ -33,7 +33,7 @@ fn names(names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn creating_a_snapshot_writes_its_row_and_the_state_of_its_bucket_and_nothing_else() {
+fn creating_a_snapshot_writes_its_row_its_root_and_the_state_of_its_bucket_and_nothing_else() {
     let mut om = Om::with_bucket(FileSystemOptimized);
     om.put("dir/key", 10);
     om.now = 1_798_275_692_942;
@@ -43,7 +43,7 @@ fn creating_a_snapshot_writes_its_row_and_the_state_of_its_bucket_and_nothing_el
         apply(Box::new(request), At { term: 2, index: 9 }, om.ns()).unwrap();
     assert_eq!(
         changes.iter().map(|it| tables::ALL[it.slot]).collect::<Vec<_>>(),
-        ["snapshotBucketTable", "snapshotInfoTable"]
+        ["snapshotBucketTable", "metaTable", "snapshotInfoTable"]
     );
     let info = reply.create_snapshot_response.unwrap().snapshot_info.unwrap();
     assert_eq!(

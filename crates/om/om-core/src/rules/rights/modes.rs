@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use om_proto::inode::{Access, Permission, property};
 use om_proto::open_file::{self, Holder};
@@ -76,7 +77,26 @@ impl<'a> ModeCheck<'a> {
         self.gate.is_none_or(|gate| gate.membership(group) == Some(true))
     }
 
+    /// Whether this is the root as a snapshot has it.
+    fn is_earlier_root(&self, inode: &Inode) -> bool {
+        matches!(inode, Inode::Root(root) if !Arc::ptr_eq(root, &self.bucket.info))
+    }
+
+    /// For the root of a snapshot, the present root must grant the access too, so that one `chmod` can close a bucket with all its snapshots.
     pub(super) fn inode(
+        &self,
+        inode: &Inode,
+        access: Access,
+        path: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        self.permission(inode, access, path)?;
+        if self.is_earlier_root(inode) {
+            self.permission(&Inode::Root(self.bucket.info.clone()), access, || "/".to_owned())?;
+        }
+        Ok(())
+    }
+
+    fn permission(
         &self,
         inode: &Inode,
         access: Access,
@@ -117,7 +137,9 @@ impl<'a> ModeCheck<'a> {
         directories
             .enumerate()
             .filter(|(_, directory)| {
-                !directory.attribute(property::PERMISSION).is_none_or(Permission::lets_all_execute)
+                let permission = directory.attribute(property::PERMISSION);
+                self.is_earlier_root(directory)
+                    || !permission.is_none_or(Permission::lets_all_execute)
             })
             .try_for_each(|(position, _)| self.at(path, Some(position), Access::EXECUTE))
     }

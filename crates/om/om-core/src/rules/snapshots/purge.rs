@@ -192,6 +192,7 @@ pub(crate) fn unlink(ns: &mut Namespace<'_>, ids: &[Uuid]) -> Result<(), DbError
     }
     for entry in gone {
         ns.remove(&tables::SNAPSHOT, entry.row.clone());
+        crate::namespace::snapshot_roots::remove(ns, entry.id)?;
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hdds_proto::hdds::KeyValue;
 use om_proto::KeyInfo;
 use om_proto::inode::Difference;
 use om_proto::inode::difference::Kind;
@@ -12,9 +13,9 @@ use om_proto::inode::property::{PERMISSION, QUOTA, XATTRS};
 
 use super::{Comparison, Limits, Object, Side, follow_conversion};
 use crate::error::Failure;
-use crate::namespace::Namespace;
 use crate::namespace::history::{RowKey, View};
 use crate::namespace::layout::Bucket;
+use crate::namespace::{Namespace, snapshot_roots};
 use crate::rows::key::{self, block_of};
 use crate::rows::{attributes, names, tables};
 
@@ -36,11 +37,20 @@ impl Side<'_> {
 fn is_modified(comparison: &Comparison<'_>, old: &Object, new: &Object) -> Result<bool, Failure> {
     let (mut old, new) = (comparison.from.key_of(old)?, comparison.to.key_of(new)?);
     follow_conversion(&comparison.from.ns, &mut old, &new)?;
-    let differs =
-        |name| attributes::get(&old.metadata, name) != attributes::get(&new.metadata, name);
     let [before, after] =
         [&old, &new].map(|key| key::blocks(key).map(|it| (block_of(it), it.length)));
-    Ok([PERMISSION, XATTRS, QUOTA].into_iter().any(differs) || before.ne(after))
+    Ok(have_other_attributes(&old.metadata, &new.metadata) || before.ne(after))
+}
+
+fn have_other_attributes(old: &[KeyValue], new: &[KeyValue]) -> bool {
+    let differs = |name| attributes::get(old, name) != attributes::get(new, name);
+    [PERMISSION, XATTRS, QUOTA].into_iter().any(differs)
+}
+
+fn is_root_modified(comparison: &Comparison<'_>, bucket: &Bucket) -> Result<bool, Failure> {
+    let old = snapshot_roots::of_view(&comparison.from.ns, bucket)?;
+    let new = snapshot_roots::of_view(&comparison.to.ns, bucket)?;
+    Ok(have_other_attributes(&old.metadata, &new.metadata))
 }
 
 /// Compares the directory `top` at two epochs, of which [`u64::MAX`] is the present.
@@ -79,6 +89,9 @@ pub(crate) fn by_directory(
     let mut add = |path: &str, change: Option<(Kind, String, Option<String>)>| {
         modified.entry(path.split('/').map(str::to_owned).collect()).or_default().extend(change);
     };
+    if top.is_empty() && is_root_modified(&comparison, bucket)? {
+        add("", None);
+    }
     let parent = |path: &str| names::parent(path).unwrap_or_default().to_owned();
     for (old, new) in &matches {
         let has_moved = old
