@@ -33,6 +33,9 @@ final class Accepted {
       new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "later changes do not affect a diff", "attributes changed only later"),
       new Row("snapshotDiff.*: change: .*", "nothing changes in a snapshot", "open file"),
       new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "a diff compares states, not calls", "same in both"),
+      new Row("snapshotDiff.*: change: HDFS RENAME, ours none", "a diff compares states, not calls", "renamed to itself"),
+      new Row(".*: (outcome: .*, ours security.AccessControlException|exit code: HDFS 0, .*|stderr: .*)", "the present root restricts a snapshot too",
+          "ours names the root", "root changed since the snapshot"),
       new Row("snapshotDiff.*: (outcome: HDFS ok, ours \\S+AccessControlException|exit code: HDFS 0, .*)", "a diff needs read access to the present state", "to the present"),
       new Row(".*" + FAILURE, "counts leave out what only snapshots have", "snapshots exist", "HDFS names a quota"),
       new Row("-(count|du): stdout", "counts leave out what only snapshots have", "snapshots exist"),
@@ -58,7 +61,7 @@ final class Accepted {
       new Row(".*: replication", "the bucket decides the replication"),
       new Row(".*: block size", "the gateway decides the block size"),
       new Row(".*: space consumed", "space counts the replicated bytes that were written, and no reserved block"),
-      new Row("\\w+Snapshot.*: outcome: HDFS security.AccessControlException, .*", "only the root is snapshottable", "not snapshottable"),
+      new Row("\\w+Snapshot.*: outcome: HDFS (security.AccessControl|fs.InvalidPath)Exception, .*", "only the root is snapshottable", "not snapshottable"),
       new Row("allowSnapshot-below-root: outcome: HDFS ok, .*", "only the root is snapshottable"));
 
   private Accepted() { }

@@ -1,6 +1,7 @@
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** Calls from one seed, beginning with an empty file system. It ends early when the states of the clusters have diverged. */
 final class Episode {
@@ -15,7 +16,7 @@ final class Episode {
       "source in snapshot", "Concat: .* in (some )?snapshot");
   private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
       "no such snapshot", "Snapshot .* is not found", "ours needs a superuser", "Superuser privilege",
-      "not snapshottable", "only a bucket is",
+      "not snapshottable", "only a bucket is", "ours names the root", "Permission denied: .* inode=\"/\":",
       "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");
   private static final ExecutorService OUR_THREAD = Executors.newSingleThreadExecutor();
 
@@ -92,6 +93,10 @@ final class Episode {
             }
           });
     }
+    Stream<String> snapshots = call.name().equals("listSnapshots") ? hdfs.tree.snapshots.keySet().stream() : call.targets().stream().map(Target::snapshot);
+    if (snapshots.anyMatch(hdfs.tree::hasOtherRoot)) {
+      found.add("root changed since the snapshot");
+    }
     return found;
   }
 
@@ -121,6 +126,9 @@ final class Episode {
     if (difference.field().equals("change") && difference.subject().startsWith("M .")) {
       String[] names = call.arguments().replaceFirst("^/ ", "").replace("'", "").replace(" . ", "  ").split(" ", -1);
       found.addAll(hdfs.tree.inDiff(difference.subject().replaceFirst("M \\./?", "/"), names[0], names[1]));
+    }
+    if (difference.subject().matches("R (.*) -> \\1")) {
+      found.add("renamed to itself");
     }
     return found;
   }

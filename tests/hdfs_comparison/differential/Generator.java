@@ -16,6 +16,8 @@ abstract class Generator {
   final Side hdfs;
   /** Each episode leaves out some features, so that a defect in one does not hide the others. */
   final boolean hasSnapshots, hasQuotas, hasAcls, hasXattrs, hasStreams;
+  /** Whether calls often name the root, whose attributes the OM stores apart from those of other directories. */
+  private final boolean favoursRoot;
   private final Set<String> without;
   private final Set<String> names = new TreeSet<>(FEATURES);
   private final List<Kind> kinds = new ArrayList<>();
@@ -26,7 +28,8 @@ abstract class Generator {
     this.random = new Random(new SplittableRandom(seed).nextLong());
     this.hdfs = hdfs;
     this.without = without;
-    hasSnapshots = chance(30);
+    favoursRoot = chance(15);
+    hasSnapshots = favoursRoot || chance(30);
     hasQuotas = chance(35);
     hasAcls = chance(60);
     hasXattrs = chance(45);
@@ -136,7 +139,9 @@ abstract class Generator {
     String snapshot = !hdfs.tree.snapshots.isEmpty() && chance(kind.effect == Effect.NONE ? 35 : 2) ? pick(hdfs.tree.snapshots.keySet()) : "";
     List<String> all = paths(snapshot, entry -> true), suitable = paths(snapshot, suits);
     String path = pick(suitable.isEmpty() || chance(3) ? all : suitable);
-    if (path.equals("/") && kind.effect != Effect.NONE && chance(85)) {
+    if (favoursRoot && suitable.contains("/") && chance(15)) {
+      path = "/";
+    } else if (path.equals("/") && kind.effect != Effect.NONE && chance(85)) {
       path = pick(all);
     }
     return spell(chance(3) ? Target.child(path, fileName()) : path, snapshot);

@@ -65,6 +65,11 @@ final class Tree {
     return snapshots.getOrDefault(snapshot, entries);
   }
 
+  /** Whether the owner, mode or ACL of the root has changed since a snapshot. */
+  boolean hasOtherRoot(String snapshot) {
+    return snapshots.containsKey(snapshot) && !view(snapshot).get("/").toString().equals(entries.get("/").toString());
+  }
+
   Set<Long> openFiles(String snapshot) {
     return open.getOrDefault(snapshot, Set.of());
   }
