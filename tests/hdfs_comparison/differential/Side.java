@@ -9,6 +9,7 @@ import org.apache.hadoop.fs.permission.FsPermission;
 import org.apache.hadoop.hdfs.DistributedFileSystem;
 import org.apache.hadoop.hdfs.HdfsConfiguration;
 import org.apache.hadoop.io.IOUtils;
+import org.apache.hadoop.ipc.RemoteException;
 import org.apache.hadoop.security.UserGroupInformation;
 
 /** One cluster, with its clients and open streams. */
@@ -115,7 +116,14 @@ final class Side {
     streams.clear();
     revoked.clear();
     for (FileStatus snapshot : superuser.listStatus(new Path("/.snapshot"))) {
-      superuser.deleteSnapshot(ROOT, snapshot.getPath().getName());
+      try {
+        superuser.deleteSnapshot(ROOT, snapshot.getPath().getName());
+      } catch (RemoteException error) {
+        // HDFS can fail after it has deleted the snapshot, when it lowers the replication of a block that it has just removed.
+        if (!error.getMessage().contains("BlockCollection.getStoragePolicyID") || superuser.exists(snapshot.getPath())) {
+          throw error;
+        }
+      }
     }
     for (FileStatus child : superuser.listStatus(ROOT)) {
       superuser.delete(child.getPath(), true);

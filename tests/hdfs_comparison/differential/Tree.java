@@ -129,6 +129,11 @@ final class Tree {
       if (path.equals("/") ? rootState(from).equals(rootState(to)) : earlier != null && later != null && earlier.state().equals(later.state())) {
         found.add("same in both");
       }
+      // Entries that came and went have changed only the time of their directory.
+      if (earlier != null && later != null && earlier.status.isDirectory() && earlier.attributes().equals(later.attributes())
+          && children(from, id).equals(children(to, id))) {
+        found.add("same in both");
+      }
       // HDFS compares the attributes of a directory in the older snapshot with its present ones, not with those in the newer snapshot.
       if (earlier != null && later != null && earlier.status.isDirectory() && order.containsAll(List.of(from, to))
           && children(from, id).equals(children(to, id))) {
