@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import errno
+import functools
 import http.client
 import json
 import random
@@ -164,6 +165,25 @@ def test_the_close_of_an_empty_append_can_be_retried_after_a_rename(clusters: Cl
     # The retry finds another process, which lacks the first response.
     names.log = lambda _: (cluster.crash(GATEWAY), cluster.spawn(GATEWAY, *cluster.config(GATEWAY), "hdfs"))
     writer.close(b"")
+
+
+def test_a_gateway_takes_a_file_back_without_searching_for_a_new_name(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The OM rejects the first gateway's old writer as if the file had been renamed. On a slow and busy disk, each search takes seconds."""
+    audit = clusters.root / "audit"
+    cluster = deployed(clusters, HSYNC | {"ozonide.audit.dir": audit})
+    cluster.begin()
+    gateways = {machine: cluster.spawn(f"{GATEWAY}{machine[-1]}", *cluster.config(GATEWAY), "hdfs") for machine in ("m1", "m2")}
+    for machine, gateway in gateways.items():
+        cluster.wait_for("the HDFS gateway", functools.partial(listens, f"{cluster.network.fqdn(machine)}:{rpc.PORT}"), gateway)
+    cluster.admin.run("sh", "key", "put", path := f"{BUCKET}/log", __file__)
+    monkeypatch.setattr(rpc, "LOST_REPLY_SHARE", 0)
+    first, second = (rpc.NameService([cluster.network.fqdn(machine)].copy, "root", random.Random(0), print) for machine in gateways)
+    request = {1: path, 2: "client", 5: first.call("append", {1: path, 2: "client"}).child(2).number(13)}
+    second.call("addBlock", request)
+    first.call("addBlock", request)
+    time.sleep(5)
+    audited = "".join(log.read_text() for log in audit.glob("om-audit-*.log"))
+    assert "ALLOCATE_BLOCK" in audited and "LOCATE_INODE" not in audited
 
 
 def test_an_om_that_starts_before_scm_hands_out_no_block_without_a_token(clusters: Clusters) -> None:

@@ -164,6 +164,19 @@ impl OzoneClient {
         until_fenced(|| Box::pin(self.try_to_resume(last_seen, resume.clone()))).await
     }
 
+    /// Whether the file is known to have the name in `args` still, but a writer other than `session`, or none.
+    pub(super) async fn is_fenced(&self, args: &KeyArgs, inode: u64, session: u64) -> bool {
+        let args = key_args(&args.volume_name, &args.bucket_name, &args.key_name);
+        let status = self.file_status(KeyArgs { head_op: Some(true), ..args }).await;
+        status.ok().and_then(|status| status?.key_info).is_some_and(|file| {
+            file.object_id() == inode
+                && match om_proto::open_file::writer(&file) {
+                    Some(writer) => writer != session,
+                    None => om_proto::open_file::Holder::of(&file).is_none(),
+                }
+        })
+    }
+
     async fn try_to_resume(
         &self,
         last_seen: &Location,

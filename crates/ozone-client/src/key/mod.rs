@@ -529,17 +529,22 @@ impl OzoneClient {
         bucket: &str,
         path: &str,
     ) -> Result<bool, ClientError> {
-        let get = GetFileStatusRequest { key_args: key_args(volume, bucket, path) };
+        let status = self.file_status(key_args(volume, bucket, path)).await?;
+        Ok(status.is_some_and(|it| it.is_directory()))
+    }
+
+    async fn file_status(
+        &self,
+        key_args: KeyArgs,
+    ) -> Result<Option<om_proto::OzoneFileStatusProto>, ClientError> {
+        let get = GetFileStatusRequest { key_args };
         let request = OmRequest {
             cmd_type: Type::GetFileStatus.into(),
             get_file_status_request: Some(Box::new(get)),
             ..Default::default()
         };
         let mut response = self.om.submit(request).await?;
-        Ok(response
-            .get_file_status_response
-            .take()
-            .is_some_and(|found| found.status.is_directory.unwrap_or_default()))
+        Ok(response.get_file_status_response.take().map(|found| found.status))
     }
 
     /// Makes a directory and its parents.

@@ -160,6 +160,12 @@ impl OpenKey {
         let Some(id) = self.inode.filter(|_| is_about_name && *attempts < ATTEMPTS_MAX) else {
             return Err(error);
         };
+        // Locating a file waits for a flush of the Ozone Manager, and no name helps a writer whose file another gateway has resumed.
+        if error.status() == Some(KeyNotFound)
+            && Box::pin(self.client.is_fenced(&self.args, id, self.session)).await
+        {
+            return Err(error);
+        }
         let name =
             Box::pin(self.client.locate_inode(&self.args.volume_name, &self.args.bucket_name, id))
                 .await?
