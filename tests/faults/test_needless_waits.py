@@ -16,7 +16,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY, MACHINES, deployed, machine_of
 from tests.harness.latency import FAILOVER_SECONDS
 from tests.harness.machines import BUCKET
-from tests.harness.operated import seconds_of
+from tests.harness.operated import SIZES, seconds_of
 from tests.harness.ozonide_hdfs import HSYNC
 from tests.harness.ports import listens
 from tests.simulation.actions.sizes import ShortLogs
@@ -138,6 +138,19 @@ def test_a_datanode_that_restarts_twice_a_minute_still_deletes_blocks(clusters: 
         cluster.restart("dn1")
         time.sleep(30)
     assert not block.exists()
+
+
+def test_one_of_three_datanodes_enters_maintenance_with_a_stale_replica(clusters: Clusters) -> None:
+    """No datanode could take a third good replica, so a wait for one would never end."""
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.crash("dn3")
+    cluster.objects.put(SIZES)
+    cluster.admin.run("admin", "datanode", "maintenance", cluster.host("dn3"))
+    cluster.until("the pipelines of dn3 are removed", lambda: all("dn3" not in members for members in cluster.admin.pipelines().values()), seconds=300)
+    cluster.up("dn3")
+    cluster.until("dn3 is in maintenance", lambda: cluster.admin.datanodes()["dn3"]["opState"] == "IN_MAINTENANCE", seconds=600)
+    cluster.admin.run("admin", "datanode", "recommission", cluster.host("dn3"))
+    cluster.verify()
 
 
 def test_httpfs_lets_a_client_finish_an_upload_that_it_has_rejected(clusters: Clusters) -> None:

@@ -476,8 +476,9 @@ impl Core {
     /// Whether the container is sufficiently replicated without the replica on `node`.
     fn can_do_without(&self, node: &Node, container: &Container, now: Millis) -> bool {
         if !matches!(container.replication, ReplicationConfig::Ec(_)) {
-            return !self.examine(container, &[], now).health.lacks_copies()
-                && !self.awaits_close(container, node.index, now);
+            let is_replicated = !self.examine(container, &[], now).health.lacks_copies()
+                || self.is_stale_until_return(container, node.index, now);
+            return is_replicated && !self.awaits_close(container, node.index, now);
         }
         // Replica indexes that other datanodes have lost do not block this datanode.
         self.is_index_elsewhere(container, node.index, now)

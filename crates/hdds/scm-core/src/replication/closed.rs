@@ -6,7 +6,7 @@ use super::examine::{AssessedReplica, Copies, SURPLUS, matches_state, victim_ran
 use super::{Copying, DeleteReason, Health, Plan, Step};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{NodeIndex, Rack};
-use crate::{Core, placement};
+use crate::{Core, Millis, placement};
 
 impl Core {
     /// Plans the replications and deletions for a closed container whose replicas are
@@ -74,6 +74,29 @@ impl Core {
             }
             self.remove_surplus(container, copies, wanted, plan);
         }
+    }
+
+    /// Whether a datanode that enters maintenance has a stale or corrupt replica that can only be replaced there, after its return, while the
+    /// others are enough for maintenance. Waiting for a replication would never end.
+    pub(crate) fn is_stale_until_return(
+        &self,
+        container: &Container,
+        node: NodeIndex,
+        now: Millis,
+    ) -> bool {
+        let copies = self.copies_of(container, now);
+        let Some(own) = copies.iter().find(|copy| copy.replica.node == node) else { return false };
+        let better = copies.iter().filter(|copy| {
+            copy.good
+                && copy.serves()
+                && !copy.doomed
+                && copy.replica.supersedes(own.replica, container)
+        });
+        let least = self.rules.maintenance_copies_min.min(container.replication.required_nodes());
+        own.rests()
+            && !own.counts
+            && self.free_datanodes(container) == 0
+            && better.count() >= least.max(1)
     }
 
     /// Finds a replica on a datanode that is being decommissioned and that no remaining replica

@@ -506,6 +506,21 @@ fn a_failed_replication_is_retried_from_another_source_and_then_with_a_backoff()
 }
 
 #[test]
+fn a_stale_replica_holds_up_the_maintenance_of_its_datanode_only_if_it_may_have_other_blocks() {
+    for (blocks, expected) in
+        [(2, OperationalState::InMaintenance), (4, OperationalState::EnteringMaintenance)]
+    {
+        let mut world = world(3, LifeCycleState::Closed, 9);
+        let task = Task::Maintenance { until: 0 };
+        assert!(world.core.dismiss(&[host(3)], task, false, world.now).is_empty());
+        let stale = ContainerReplicaProto { key_count: Some(blocks), ..quasi(3, 5) };
+        report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, stale)]);
+        finish_decommission(&mut world, 3, OperationalState::EnteringMaintenance);
+        assert_eq!(task_of(&world, 3), expected, "with {blocks} blocks");
+    }
+}
+
+#[test]
 fn block_deletion_does_not_wait_for_datanodes_out_of_service() {
     for (task, is_off) in [(Task::Decommission, false), (Task::Maintenance { until: 0 }, true)] {
         let mut world = world(4, LifeCycleState::Closed, 9);
