@@ -110,10 +110,15 @@ pub fn remove(
     machines: &dyn StateMachines,
     delete: bool,
 ) -> Result<(), RaftError> {
-    let removed = drain(disk, group, machines).and_then(|is_drained| {
-        let keep_in = (!delete || !is_drained).then(|| disk.path().join(REMOVED_GROUPS));
-        disk.remove_group(group, keep_in.as_deref()).map_err(|error| failed(group, &error))
-    });
+    let folder = disk.path().join(REMOVED_GROUPS);
+    let removed = match disk.finish_removal(group, &folder) {
+        Ok(true) => Ok(()),
+        // If the disk fails, the state machine must still learn that it gets no log.
+        Ok(false) | Err(_) => drain(disk, group, machines).and_then(|is_drained| {
+            let keep_in = (!delete || !is_drained).then_some(&*folder);
+            disk.remove_group(group, keep_in).map_err(|error| failed(group, &error))
+        }),
+    };
     match &removed {
         Ok(()) => machines.removed(group),
         Err(error) => {

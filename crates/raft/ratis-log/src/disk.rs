@@ -222,6 +222,15 @@ impl Disk {
         renamed_to.map_or_else(|| paths.delete(), |folder| paths.move_to(folder))
     }
 
+    /// Completes a [`Self::remove_group`] that failed after the directory had been renamed, for its deletion or below `renamed_to`.
+    /// Returns false if there was none.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn finish_removal(&self, group: Uuid, renamed_to: &Path) -> Result<bool, LogError> {
+        self.paths(group).finish_removal(renamed_to)
+    }
+
     /// Finishes what is queued, closes all files and ends the writer. Blocks.
     pub fn shutdown(&self) {
         self.send(Operation::Stop);

@@ -107,6 +107,25 @@ impl GroupPaths {
         Ok(())
     }
 
+    /// Completes a [`Self::delete`] or [`Self::move_to`] that failed after its rename. Returns false if there was none.
+    pub fn finish_removal(&self, folder: &Path) -> Result<bool, LogError> {
+        let exists = |path: &Path| self.host.try_exists(path).map_err(LogError::io("read", path));
+        // A missing directory alone proves nothing, since the disk may be unmounted.
+        if exists(&self.root)? {
+            return Ok(false);
+        }
+        let deleted = self.root.with_extension(DELETED_EXTENSION);
+        let is_deleted = exists(&deleted)?;
+        if !is_deleted && !exists(&folder.join(self.root.file_name().unwrap_or_default()))? {
+            return Ok(false);
+        }
+        self.sync(ozone_host::parent(&self.root))?;
+        if is_deleted {
+            finish_deletion(&self.host, &deleted);
+        }
+        Ok(true)
+    }
+
     fn rename(&self, target: &Path) -> Result<(), LogError> {
         self.host.rename(&self.root, target).map_err(LogError::io("rename", &self.root))?;
         self.sync(ozone_host::parent(&self.root))

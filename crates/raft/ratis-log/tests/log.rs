@@ -456,6 +456,23 @@ fn a_removed_group_leaves_nothing_or_moves_away() {
 }
 
 #[test]
+fn a_removal_that_failed_after_its_rename_is_finished_but_a_missing_directory_is_no_removal() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::open(folder.path()).unwrap();
+    let (root, kept) = (folder.path().join(GROUP.to_string()), folder.path().join("removed"));
+    assert!(!disk.finish_removal(GROUP, &kept).unwrap());
+    open(&disk, LogSettings::default()).unwrap().log.close();
+    assert!(!disk.finish_removal(GROUP, &kept).unwrap());
+    std::fs::rename(&root, root.with_extension("deleted")).unwrap();
+    assert!(disk.finish_removal(GROUP, &kept).unwrap());
+    assert!(!root.with_extension("deleted").exists());
+    open(&disk, LogSettings::default()).unwrap().log.close();
+    disk.remove_group(GROUP, Some(&kept)).unwrap();
+    assert!(disk.finish_removal(GROUP, &kept).unwrap());
+    assert!(kept.join(GROUP.to_string()).exists());
+}
+
+#[test]
 fn many_groups_share_a_writer() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
