@@ -82,6 +82,13 @@ impl Core {
         }
     }
 
+    /// Brings the next close commands forward for a replica that a late write has created. Its datanode has ignored the earlier ones.
+    pub(super) fn close_late_replica(&mut self, id: ContainerId, now: Millis) {
+        if let Some(deadline) = self.leader.closing.get_mut(&id) {
+            *deadline = (*deadline).min(now + self.rules.close_wait_ms);
+        }
+    }
+
     /// Closes surplus containers when `members` get an additional pipeline. Their existing
     /// pipelines close their fullest containers, down to the new limit. Then all containers get
     /// equal traffic, and disks with equally many containers are equally busy.

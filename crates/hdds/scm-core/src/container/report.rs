@@ -167,6 +167,9 @@ impl Core {
         if state == ReplicaState::Open {
             self.end_grace_period_if_adopted(container, now);
         }
+        if state == ReplicaState::Open && !was_reported {
+            self.close_late_replica(container, now);
+        }
         self.copy_is_there(container, index, has_changed, now);
         if is_corruption {
             self.cannot_send(container, index);

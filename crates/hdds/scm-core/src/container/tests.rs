@@ -82,6 +82,22 @@ fn an_unheard_close_is_sent_again() {
 }
 
 #[test]
+fn a_replica_that_is_created_after_the_close_command_gets_another_after_a_grace_period() {
+    let mut world = World::ready(3);
+    let id = world.allocate(1)[0].container;
+    world.core.close_container(id, world.now);
+    world.settle();
+    let is_closed_after_grace = |world: &mut World| {
+        world.pass(world.core.rules.close_wait_ms);
+        world.core.close_expired_containers(world.now);
+        kinds(&world.beat_plain(1)).contains(&Type::CloseContainerCommand)
+    };
+    assert!(is_closed_after_grace(&mut world));
+    world.report(1, replica(id.0, State::Open, 3, 100));
+    assert!(is_closed_after_grace(&mut world));
+}
+
+#[test]
 fn a_copy_that_is_not_open_closes_the_container() {
     let (mut world, id) = ready_with_container();
     world.report(2, replica(id.0, State::Unhealthy, 3, 100));

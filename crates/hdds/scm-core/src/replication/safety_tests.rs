@@ -515,7 +515,10 @@ fn a_stale_replica_holds_up_the_maintenance_of_its_datanode_only_if_it_may_have_
         assert!(world.core.dismiss(&[host(3)], task, false, world.now).is_empty());
         let stale = ContainerReplicaProto { key_count: Some(blocks), ..quasi(3, 5) };
         report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, stale)]);
-        finish_decommission(&mut world, 3, OperationalState::EnteringMaintenance);
+        // The first pass is spent on waiting for a degraded pipeline.
+        for _ in 0..2 {
+            finish_decommission(&mut world, 3, OperationalState::EnteringMaintenance);
+        }
         assert_eq!(task_of(&world, 3), expected, "with {blocks} blocks");
     }
 }
