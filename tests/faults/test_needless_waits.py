@@ -146,7 +146,7 @@ def test_one_of_three_datanodes_enters_maintenance_with_a_stale_replica(clusters
     cluster.crash("dn3")
     cluster.objects.put(SIZES)
     cluster.admin.run("admin", "datanode", "maintenance", cluster.host("dn3"))
-    cluster.until("the pipelines of dn3 are removed", lambda: all("dn3" not in members for members in cluster.admin.pipelines().values()), seconds=300)
+    cluster.until("the pipelines of dn3 are removed", lambda: all("dn3" not in it for it in cluster.admin.pipelines().values()), seconds=300)
     cluster.up("dn3")
     cluster.until("dn3 is in maintenance", lambda: cluster.admin.datanodes()["dn3"]["opState"] == "IN_MAINTENANCE", seconds=600)
     cluster.admin.run("admin", "datanode", "recommission", cluster.host("dn3"))
