@@ -31,9 +31,7 @@ use std::time::{Duration, Instant};
 use hdds_types::{Ec, ReplicationConfig};
 use om_proto::inode::Umask;
 use om_proto::s3::{VERSIONING, VERSIONS_ON};
-use om_proto::{
-    BasicKeyInfo, BucketLayoutProto, GetFileStatusRequest, KeyArgs, KeyInfo, OmRequest, Type,
-};
+use om_proto::{BasicKeyInfo, BucketLayoutProto, KeyArgs, KeyInfo};
 use ozone_config::Configuration;
 use parking_lot::Mutex;
 
@@ -330,17 +328,7 @@ impl OzoneFileSystem {
             latest_version_location: Some(true),
             ..key_args(&bucket.volume, &bucket.name, key)
         };
-        let request = OmRequest {
-            cmd_type: Type::GetFileStatus.into(),
-            get_file_status_request: Some(Box::new(GetFileStatusRequest { key_args: args })),
-            ..Default::default()
-        };
-        let mut response = self.client.om().submit(request).await?;
-        response
-            .get_file_status_response
-            .take()
-            .map(|found| found.status)
-            .ok_or(ClientError::Malformed("the status of the file"))
+        self.client.file_status(args).await?.ok_or(ClientError::Malformed("the status of the file"))
     }
 
     async fn key_status(&self, bucket: &Bucket, key: &str) -> Result<FileStatus, FsError> {

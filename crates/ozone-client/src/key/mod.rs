@@ -533,7 +533,7 @@ impl OzoneClient {
         Ok(status.is_some_and(|it| it.is_directory()))
     }
 
-    async fn file_status(
+    pub(crate) async fn file_status(
         &self,
         key_args: KeyArgs,
     ) -> Result<Option<om_proto::OzoneFileStatusProto>, ClientError> {

@@ -73,18 +73,14 @@ impl Core {
         }
     }
 
-    /// Makes the close commands of an adopted container due. SCM does not know its pipeline, so no lease in it can be recovered until it is closed.
-    pub(super) fn end_grace_period_if_adopted(&mut self, id: ContainerId, now: Millis) {
-        if let Some(deadline) = self.leader.closing.get_mut(&id)
-            && self.ledger.container(id).is_some_and(|container| container.pipeline.is_none())
-        {
+    /// Brings the next close commands forward for a CLOSING container of which a datanode reports an open replica.
+    pub(super) fn hasten_close(&mut self, id: ContainerId, is_first_report: bool, now: Millis) {
+        let Some(deadline) = self.leader.closing.get_mut(&id) else { return };
+        if self.ledger.container(id).is_some_and(|container| container.pipeline.is_none()) {
+            // SCM does not know the pipeline of an adopted container, so no lease in it can be recovered until it is closed.
             *deadline = now;
-        }
-    }
-
-    /// Brings the next close commands forward for a replica that a late write has created. Its datanode has ignored the earlier ones.
-    pub(super) fn close_late_replica(&mut self, id: ContainerId, now: Millis) {
-        if let Some(deadline) = self.leader.closing.get_mut(&id) {
+        } else if is_first_report {
+            // A late write has created the replica, after its datanode had ignored the earlier commands.
             *deadline = (*deadline).min(now + self.rules.close_wait_ms);
         }
     }

@@ -165,10 +165,7 @@ impl Core {
             (None, None) => {}
         }
         if state == ReplicaState::Open {
-            self.end_grace_period_if_adopted(container, now);
-        }
-        if state == ReplicaState::Open && !was_reported {
-            self.close_late_replica(container, now);
+            self.hasten_close(container, !was_reported, now);
         }
         self.copy_is_there(container, index, has_changed, now);
         if is_corruption {
