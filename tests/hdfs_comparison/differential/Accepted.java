@@ -59,6 +59,7 @@ final class Accepted {
       new Row("-setfacl: stderr: .*Path: _ Path: _, ours .*Path: _", "a message names its path once"),
       new Row("lsSnapshottableDir: stdout", "users see the buckets that they do not own, where their trash may be", "ordinary user"),
       new Row(".*: replication", "the bucket decides the replication"),
+      new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "the bucket decides the replication", "only the replication changed"),
       new Row(".*: block size", "the gateway decides the block size"),
       new Row(".*: space consumed", "space counts the replicated bytes that were written, and no reserved block"),
       new Row("\\w+Snapshot.*: outcome: HDFS (security.AccessControl|fs.InvalidPath)Exception, .*", "only the root is snapshottable", "not snapshottable"),

@@ -129,6 +129,10 @@ final class Tree {
       if (path.equals("/") ? rootState(from).equals(rootState(to)) : earlier != null && later != null && earlier.state().equals(later.state())) {
         found.add("same in both");
       }
+      if (earlier != null && later != null && earlier.attributes().equals(later.attributes())
+          && earlier.status.getReplication() != later.status.getReplication()) {
+        found.add("only the replication changed");
+      }
       // Entries that came and went have changed only the time of their directory.
       if (earlier != null && later != null && earlier.status.isDirectory() && earlier.attributes().equals(later.attributes())
           && children(from, id).equals(children(to, id))) {
