@@ -42,6 +42,8 @@ class Run:
         # The bytes that may stay on each disk after `Feature.delete_all`, such as those of locked objects.
         self.kept_bytes = 0
         self.roll_backs = 0
+        # Whether keys may be converted, whose old blocks stay for a grace period.
+        self.converts = any(step.action.endswith(".convert") for step in plan.steps) or "erasure-coding" in plan.features
         self.threads: list[threading.Thread] = []
         self.steps_have_ended = threading.Event()
         # The first violation, which ends the run.

@@ -47,6 +47,7 @@ class Witnesses:
             self.run.ozone("sh", "snapshot", "create", BUCKET, snapshot := f"snapshot{next(self.snapshot_numbers)}")
             self.state |= {f"{SNAPSHOTS}{snapshot}/{name}": content for name, content in self.state.items()}
         if self.codes and choice.random() < 0.3:
+            self.run.converts = True
             self.run.ozone("sh", "bucket", "convert", BUCKET, *self.codes[-1])
         self.changed = time.monotonic()
 

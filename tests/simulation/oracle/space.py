@@ -60,10 +60,9 @@ def has_open_keys(run: Run) -> bool:
 
 def shorten_expiry(run: Run) -> None:
     site = run.site
-    converts = any(step.action.endswith(".convert") for step in run.plan.steps) or "erasure-coding" in run.features
     # The blocks that a merge of appends or a truncate has replaced are kept for the same grace period as those of a conversion.
     may_replace = "ozone.fs.hsync.enabled" in site.settings or any(name.startswith("httpfs") for name in site.daemons)
-    if run.roll_backs or converts or may_replace or has_open_keys(run):
+    if run.roll_backs or run.converts or may_replace or has_open_keys(run):
         with run.disturbance("restart with a short expiry", OUTAGE):
             site.down(*(oms := [name for name in site.oms if name in site.processes]))
             site.configure_all(SHORT_EXPIRY)
