@@ -4,13 +4,14 @@
 //! successor serves it as soon as it is elected. One call at a time searches, and the others follow to where it succeeds.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use hadoop_rpc::client::CallError;
+use hadoop_rpc::client::{CallError, CallId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -26,6 +27,13 @@ const OWN_INTERVAL: Duration = Duration::from_secs(2);
 const ELECTION_MAX: Duration = Duration::from_secs(8);
 
 type Response = Result<Bytes, CallError>;
+
+/// Returns the ids for the attempts of one search. All but the first are retries, also at the first member, which the search calls again after
+/// it has failed.
+pub fn attempts(id: CallId) -> impl Fn() -> CallId {
+    let was_sent = AtomicBool::new(false);
+    move || if was_sent.swap(true, Ordering::Relaxed) { id.again() } else { id }
+}
 
 /// The state of the search, which all calls to one service share.
 #[derive(Default)]

@@ -233,14 +233,8 @@ impl Channel {
         let (mut round, mut pauses) = (0, 0);
         loop {
             let first = shared.current.load(Ordering::Relaxed) % shared.nodes.len();
-            let call = |at| {
-                shared.try_once(
-                    at,
-                    method,
-                    if at == first { id } else { id.again() },
-                    request.clone(),
-                )
-            };
+            let next_id = leader_search::attempts(id);
+            let call = |at| shared.try_once(at, method, next_id(), request.clone());
             let is_final = |error: &CallError| Advice::after(error) == Advice::Fail;
             let members = (first, shared.nodes.len());
             let (at, response) = shared.search.call(members, search_delay, call, is_final).await;

@@ -155,8 +155,9 @@ pub async fn submit<L: Leader>(
         return Ok(response);
     }
     let mut response = leader.execute(call, Write { operation, kind, request }).await?;
-    // Another gateway may have sent the same call. The log would recognize the duplicate, but prepare may reject it first.
-    if origin.is_some() && !matches!(kind, WriteKind::Allocation(_)) && is_rejection(&response) {
+    // A first attempt may arrive after its retry, or after the same call from another gateway. The log would recognize the duplicate, but prepare may
+    // reject it first.
+    if !matches!(kind, WriteKind::Allocation(_)) && is_rejection(&response) {
         response = leader.repeated(call).await.unwrap_or(response);
     }
     Ok(match kind {

@@ -349,6 +349,23 @@ async fn a_repeated_call_gets_the_first_answer_and_changes_nothing_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_attempt_that_arrives_after_its_retry_gets_the_same_response() {
+    let directory = tempfile::tempdir().unwrap();
+    let scm = FakeScm::start().await;
+    let (om, client) = start(directory.path(), &scm).await;
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::FileSystemOptimized)).await;
+    client.put("old", 0).await;
+    let rename = RenameKeyRequest { key_args: args("old"), to_key_name: "new".into() };
+    let rename = OmRequest { rename_key_request: Some(Box::new(rename)), ..kind(Type::RenameKey) };
+    let id = client.rpc.next_call();
+    assert_eq!(client.send_as(id.again(), &rename).await.status(), Status::Ok);
+    assert_eq!(client.send_as(id, &rename).await.status(), Status::Ok);
+    assert_eq!(client.send(rename).await.status(), Status::KeyNotFound);
+    om.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_took_effect_before_a_restart_is_answered_after_it_as_before() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;

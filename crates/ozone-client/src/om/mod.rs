@@ -570,10 +570,10 @@ impl OmClient {
         call: CallId,
         body: &Bytes,
     ) -> (usize, Result<Bytes, CallError>) {
+        let next_id = leader_search::attempts(call);
         let ask = |to: usize| {
-            let id = if to == at { call } else { call.again() };
             // The search drops the followers' redirects, although their hints may be the only way to a leader that has moved.
-            self.call_one(&targets[to], method, id, body.clone()).inspect_err(|error| {
+            self.call_one(&targets[to], method, next_id(), body.clone()).inspect_err(|error| {
                 if let CallError::Remote { message, .. } = error
                     && matches!(failover::classify(error, targets), Outcome::NotLeader { .. })
                 {
