@@ -219,9 +219,12 @@ class Logs(Feature):
                 time.sleep(own.choice([0, 0, 0.002, 0.05]))
                 self.write(log, stream, own)
 
+        # In a gateway of the last release, the failure of a writer also fails a lease recovery that uses the same pipeline.
+        may_race = not self.site.programs.keys() & set(self.site.gateways)
         for stream in list(log.streams):
             stream.may_fail, own = True, random.Random(choice.random())
-            self.run.spawn(f"writer of {log.name}", lambda stream=stream, own=own: race(stream, own))
+            if may_race:
+                self.run.spawn(f"writer of {log.name}", lambda stream=stream, own=own: race(stream, own))
 
     @action(weight=2, covers=["CreateFile"])
     def begin(self, choice: random.Random) -> None:
