@@ -277,8 +277,8 @@ impl ContainerStore {
     }
 }
 
-/// Whether a directory is what a crash left of a container that was about to be made: no data, no rows, no descriptor.
-pub(crate) fn is_bare(host: &Host, dir: &Path) -> bool {
+/// Whether a directory is that of a container whose creation is in progress or was interrupted: no data, no rows, no descriptor.
+pub fn is_bare(host: &Host, dir: &Path) -> bool {
     let is_empty = |dir: &Path| {
         let inside = host.read_dir(dir);
         inside.is_ok_and(|inside| inside.iter().all(|file| file.name().ends_with(".container.tmp")))

@@ -99,7 +99,7 @@ pub use block::{CommittedBlock, PutBlock};
 pub use chunk::ChunkWrite;
 pub use chunk_layout::ChunkLayout;
 pub use container::Container;
-pub use create::NewContainer;
+pub use create::{NewContainer, is_bare};
 pub use delete::{DeleteOutcome, DeletionBacklog, DeletionRound};
 pub use destroy::ReplicaDeletion;
 pub use disk::DiskThreads;

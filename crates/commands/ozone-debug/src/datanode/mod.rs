@@ -118,6 +118,8 @@ fn each(
         match Replica::open(container).and_then(|replica| visit(&replica)) {
             Ok(()) => {}
             Err(Failure::BrokenPipe) => return Ok(()),
+            // The running datanode has deleted the replica since it was listed.
+            Err(_) if ids.is_none() && matches!(container.dir.try_exists(), Ok(false)) => {}
             Err(error) => {
                 stderr_line!(
                     "Failed to read container {} at {}: {error}",

@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use container_store::{StoreSettings, tables};
+use container_store::{StoreSettings, is_bare, tables};
 use ozone_cli::Failure;
 use ozone_cli::output::stderr_line;
 use ozone_config::Configuration;
 use ozone_daemon::properties;
+use ozone_host::Host;
 
 use crate::database::Database;
 
@@ -91,8 +92,9 @@ impl Volumes {
         if !current.exists() {
             return Ok(());
         }
+        let host = Host::default();
         for group in directories(&current)? {
-            for dir in directories(&group)? {
+            for dir in directories(&group)?.into_iter().filter(|dir| !is_bare(&host, dir)) {
                 if let Some(id) = dir.file_name().and_then(|name| name.to_str()?.parse().ok()) {
                     self.containers.push(ContainerDir { id, dir, volume: Rc::clone(&volume) });
                 }

@@ -64,3 +64,14 @@ fn a_corrupt_container_does_not_hide_the_others() {
     outcome.fails(255, "Failed to read container 3");
     assert_eq!(outcome.documents()[0]["errors"][0]["property"], "chunksDirectory.present");
 }
+
+#[test]
+fn a_container_that_is_being_created_is_left_out() {
+    let (home, group) = volume();
+    fs::create_dir_all(group.join("4/metadata")).unwrap();
+    let outcome = container(&home, "inspect");
+    assert!(outcome.is_ok() && outcome.documents().len() == 2, "{outcome:#?}");
+    fs::create_dir(group.join("4/chunks")).unwrap();
+    fs::write(group.join("4/chunks/1.block"), "data").unwrap();
+    container(&home, "inspect").fails(255, "Failed to read container 4");
+}
