@@ -77,7 +77,7 @@ async fn watch(scm: Weak<Shared>, overdue_ms: Millis) {
         shared.with(|core, now| {
             for node in core.nodes.iter() {
                 let (id, history) = (node.id, histories.entry(node.id).or_default());
-                history.note_heartbeat(node.last_heartbeat);
+                history.note_heartbeat(node.last_heartbeat, overdue_ms);
                 let is_dead = node.health == NodeHealth::Dead;
                 unreachable
                     .extend((is_dead || history.is_unreachable(now, overdue_ms)).then_some(id));

@@ -44,9 +44,11 @@ pub struct History {
 }
 
 impl History {
-    pub fn note_heartbeat(&mut self, at: Millis) {
+    pub fn note_heartbeat(&mut self, at: Millis, overdue_ms: Millis) {
         if at > self.heartbeat && self.failures > 0 {
-            *self = Self::default();
+            // If the heartbeats were missing too, the failed probes are no sign of a firewall.
+            let has_responded = self.has_responded && at - self.heartbeat > overdue_ms;
+            *self = Self { has_responded, ..Self::default() };
         }
         self.heartbeat = at;
     }
@@ -81,7 +83,7 @@ mod tests {
         let mut history = History::default();
         let is_unreachable = |second: &u64| {
             let now = second * 1_000;
-            history.note_heartbeat(heartbeats_until.min(*second) / 30 * 30_000);
+            history.note_heartbeat(heartbeats_until.min(*second) / 30 * 30_000, 45_000);
             if history.is_due(now) {
                 history.note_probe(Some(*second < port_until), now);
             }
@@ -93,6 +95,18 @@ mod tests {
     #[test]
     fn a_datanode_that_stops_is_unreachable_before_its_next_heartbeat_is_due() {
         assert_eq!(unreachable(31, 31), Vec::from_iter(37..200));
+    }
+
+    #[test]
+    fn a_datanode_that_returns_and_stops_before_its_next_probe_is_unreachable_again() {
+        let mut history = History::default();
+        history.note_probe(Some(true), 0);
+        history.note_probe(Some(false), 6_000);
+        history.note_heartbeat(70_000, 45_000);
+        assert!(!history.is_unreachable(70_000, 45_000));
+        history.note_probe(Some(false), 71_000);
+        history.note_probe(Some(false), 72_000);
+        assert!(history.is_unreachable(72_000, 45_000));
     }
 
     #[test]
