@@ -152,6 +152,9 @@ impl Core {
             node.pending.remove(&container);
         }
         self.safe_mode_container_reported(container);
+        if event == Some(ContainerEvent::QuasiClose) {
+            self.prompt_open_replicas(container);
+        }
         match (event, record) {
             (Some(ContainerEvent::Finalize), _) => self.close_container(container, now),
             (Some(event), _) => {

@@ -117,6 +117,20 @@ fn a_closed_copy_that_is_behind_does_not_count() {
 }
 
 #[test]
+fn the_first_quasi_closed_replica_prompts_the_datanodes_of_the_open_ones() {
+    let (mut world, id) = ready_with_container();
+    world.report(2, replica(id.0, State::Open, 3, 100));
+    world.core.close_container(id, world.now);
+    world.settle();
+    world.pass(world.core.rules.close_wait_ms);
+    world.core.take_datanodes_to_prompt();
+    world.core.close_expired_containers(world.now);
+    world.report(1, replica(id.0, State::QuasiClosed, 3, 100));
+    let prompted = world.core.take_datanodes_to_prompt();
+    assert!(prompted.iter().any(|it| it.host_name == "dn2"), "{prompted:?}");
+}
+
+#[test]
 fn quasi_closed_copies_from_all_origins_close_for_good() {
     let (mut world, id) = ready_with_container();
     world.core.close_container(id, world.now);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{self, DatanodeDetailsProto};
-use hdds_types::DatanodeId;
+use hdds_types::{ContainerId, DatanodeId};
 use rustc_hash::FxHashMap;
 
 use crate::ledger::degraded;
@@ -33,6 +33,13 @@ impl Core {
         self.to_prompt.extend(self.nodes.get(id).map(|node| (id, node.details.clone())));
     }
 
+    /// Prompts the datanodes that have yet to close their replicas of a quasi-closed container. Until then, its open files have no known length.
+    pub(crate) fn prompt_open_replicas(&mut self, id: ContainerId) {
+        let replicas = self.ledger.container(id).into_iter().flat_map(|it| &it.replicas);
+        let open = replicas.filter(|it| it.is_open()).filter_map(|it| self.nodes.at(it.node));
+        self.to_prompt.extend(open.map(|node| (node.id, node.details.clone())));
+    }
+
     /// Whether [`Self::take_datanodes_to_prompt`] may return any.
     pub fn has_datanodes_to_prompt(&self) -> bool {
         !self.to_prompt.is_empty()
@@ -46,7 +53,8 @@ impl Core {
 
     fn awaits_heartbeat(&self, id: DatanodeId) -> bool {
         let Some(node) = self.nodes.get(id) else { return true };
-        let urgent = [Type::CreatePipelineCommand, Type::ReregisterCommand];
+        let urgent =
+            [Type::CreatePipelineCommand, Type::ReregisterCommand, Type::CloseContainerCommand];
         self.is_unheard(node) || urgent.into_iter().any(|kind| node.queue.waiting(kind) > 0)
     }
 }

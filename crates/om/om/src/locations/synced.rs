@@ -16,10 +16,24 @@ use hdds_proto::hdds::{
 };
 use hdds_types::ContainerId;
 use om_proto::{KeyInfo, KeyLocation, RecoverLeaseResponse, open_file};
+use tokio::time::{Instant, sleep};
 
 use super::cache::required_replicas;
 use super::nodes::Health;
 use super::{Locations, container_of, for_clients};
+
+/// How long a request waits for the open replicas of a quasi-closed container to close. SCM prompts their datanodes, so that takes a moment.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Whether the longest replica of a location is known to have all acknowledged data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Complete {
+    Yes,
+    /// Not before the open replicas on healthy datanodes are closed.
+    AfterClose,
+    No,
+}
 
 impl Locations {
     /// Sets the pipeline from which the final length of a block is taken. Returns its container.
@@ -27,11 +41,16 @@ impl Locations {
         &self,
         block: &mut KeyLocation,
     ) -> anyhow::Result<ContainerInfoProto> {
-        let (found, is_complete) = self.find_complete(block).await?;
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        let (mut found, mut complete) = self.find_complete(block).await?;
+        while complete == Complete::AfterClose && Instant::now() < deadline {
+            sleep(CLOSE_POLL_INTERVAL).await;
+            (found, complete) = self.find_complete(block).await?;
+        }
         let is_closed = found.container_info.state() == LifeCycleState::Closed;
         let remedy = if is_closed { "report --suppress" } else { "close --origins-lost" };
         ensure!(
-            is_complete,
+            complete == Complete::Yes,
             "the available replicas of container {0} may lack hsynced data. Start its other datanodes. If they are lost: `ozone admin \
              container {remedy} {0}`",
             container_of(block)
@@ -100,7 +119,7 @@ impl Locations {
     async fn find_complete(
         &self,
         block: &KeyLocation,
-    ) -> anyhow::Result<(ContainerWithPipeline, bool)> {
+    ) -> anyhow::Result<(ContainerWithPipeline, Complete)> {
         let id = ContainerId(container_of(block).cast_unsigned());
         let mut found = self.ask(vec![id]).await?.pop().ok_or_else(|| super::not_found(id))?;
         let ContainerWithPipeline { container_info: info, pipeline } = &mut found;
@@ -112,7 +131,7 @@ impl Locations {
             for_clients(&mut group);
             group.set_state(PipelineState::PipelineOpen);
             *pipeline = group;
-            return Ok((found, true));
+            return Ok((found, Complete::Yes));
         }
         for_clients(pipeline);
         // The location of an open container lists all its datanodes. No length is taken from a container
@@ -121,7 +140,7 @@ impl Locations {
             || pipeline.members.is_empty()
             || pipeline.ec_replication_config.is_some()
         {
-            return Ok((found, true));
+            return Ok((found, Complete::Yes));
         }
         let mut replicas = self.scm.get_container_replicas(id).await?;
         replicas.retain(|replica| pipeline.members.iter().any(|member| is_on(replica, member)));
@@ -131,6 +150,8 @@ impl Locations {
         let nodes = self.nodes();
         let is_healthy =
             |it: &ScmContainerReplicaProto| nodes.health(&it.datanode_details) == Health::Healthy;
+        let is_closing = info.state() == LifeCycleState::QuasiClosed
+            && replicas.iter().any(|it| it.state == "OPEN" && is_healthy(it));
         if info.state() == LifeCycleState::Closed {
             if !prefer(&mut replicas, |it| it.sequence_id >= info.sequence_id()) {
                 // An operator suppresses a container to accept its loss.
@@ -153,7 +174,12 @@ impl Locations {
             replicas.retain(|it| origins.insert(it.place_of_birth.clone()));
         }
         restrict(pipeline, &replicas);
-        Ok((found, is_complete))
+        let complete = match (is_complete, is_closing) {
+            (true, _) => Complete::Yes,
+            (false, true) => Complete::AfterClose,
+            (false, false) => Complete::No,
+        };
+        Ok((found, complete))
     }
 }
 

@@ -299,3 +299,15 @@ async fn a_recovery_skips_a_block_of_an_unknown_container_unless_an_hsync_has_re
         assert_eq!(found, recovery(after), "{before:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_length_waits_briefly_for_the_open_replicas_of_a_quasi_closed_container() {
+    let it = Fixture::new(LifeCycleState::QuasiClosed, 3).await;
+    let replicas = [("QUASI_CLOSED", 4, "a"), ("OPEN", 6, "b"), ("OPEN", 6, "c")];
+    assert_eq!(it.complete(&replicas).await, None);
+    let close = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        it.0.replicas.lock()[1].state = "QUASI_CLOSED".to_owned();
+    };
+    assert_eq!(tokio::join!(it.complete(&replicas), close).0.as_deref(), Some("231"));
+}
