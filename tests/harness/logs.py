@@ -22,6 +22,8 @@ DISK_FULL = ("No space left on device", "Out of space: a container needs", "is o
 VOLUME_FAILED = ("volume (has )?failed", "containers on a failed volume", "has been lost and cannot be recreated")
 CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
 STALE_LOG = "whose raft log is stale"
+# A Raft log that is older than its replicas can have writes to containers that were deleted since.
+REPLAY_OF_DELETED_CONTAINER = "the state machine of the pipeline failed .*(CONTAINER_MISSING|UNABLE_TO_FIND_CHUNK)"
 STALE_OM = "its state is stale"
 
 

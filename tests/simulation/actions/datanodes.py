@@ -145,10 +145,11 @@ class Datanodes(Procedure):
         if name in self.second_disks:
             raise Inapplicable
         self.await_replicas()
-        self.expect_errors([name], [logs.STALE_LOG])
+        is_whole = choice.choice([True, False])
+        self.expect_errors([name], [logs.STALE_LOG] if is_whole else [logs.STALE_LOG, logs.REPLAY_OF_DELETED_CONTAINER])
         with self.without("snapshot of the disks", name):
             site.crash(name)
-            snapshot = DiskSnapshot(site, choice.choice([site.files(name), site.data(name).glob("hdds/raft-log")]))
+            snapshot = DiskSnapshot(site, site.files(name) if is_whole else site.data(name).glob("hdds/raft-log"))
             site.up(name)
             self.await_ready(name)
         time.sleep(choice.choice([5, 2 * HEARTBEAT_SECONDS, 300]))
