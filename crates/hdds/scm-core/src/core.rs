@@ -249,6 +249,8 @@ impl Core {
         }
         self.activity += 1;
         self.begin_tuning();
+        // The former leader may not have sent their create commands, and writes may be waiting for them.
+        self.announce_allocated(0, now);
         self.want_pipelines();
     }
 

@@ -153,16 +153,7 @@ impl Core {
         if self.leader_term.is_none() {
             return;
         }
-        let mut late = Vec::new();
-        for pipeline in self.ledger.pipelines() {
-            let since = now.saturating_sub(pipeline.announced_ms);
-            if pipeline.state == PipelineState::Allocated && since >= ANNOUNCE_AGAIN_MS {
-                late.push(pipeline.id);
-            }
-        }
-        for id in late {
-            self.announce_again(id, now);
-        }
+        self.announce_allocated(ANNOUNCE_AGAIN_MS, now);
         if self.pipelines_wanted
             || self.kinds_made_ahead().any(|replication| !self.has_pipelines(replication))
         {
@@ -170,6 +161,17 @@ impl Core {
         }
         self.ensure_writable_pipeline(now);
         self.retire_substitutes(now);
+    }
+
+    /// Resends the create commands of the ALLOCATED pipelines that were announced at least `age` ago.
+    pub(crate) fn announce_allocated(&mut self, age: Millis, now: Millis) {
+        let late = self.ledger.pipelines().filter(|pipeline| {
+            pipeline.state == PipelineState::Allocated
+                && now.saturating_sub(pipeline.announced_ms) >= age
+        });
+        for id in Vec::from_iter(late.map(|pipeline| pipeline.id)) {
+            self.announce_again(id, now);
+        }
     }
 
     fn announce_again(&mut self, id: PipelineId, now: Millis) {
@@ -186,6 +188,7 @@ impl Core {
             let has_it = |node: &Node| node.queue.total(Type::CreatePipelineCommand) > 0;
             if !self.nodes.get(member).is_none_or(has_it) {
                 self.send(member, Command::CreatePipeline(Box::new(command.clone())));
+                self.prompt(member);
             }
         }
     }

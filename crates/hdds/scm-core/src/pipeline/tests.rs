@@ -437,3 +437,20 @@ fn a_pipeline_that_a_running_member_no_longer_reports_is_closed() {
     world.open_pipelines();
     assert_eq!(without_first(&mut world), open[1..]);
 }
+
+#[test]
+fn a_new_leader_announces_an_allocated_pipeline_at_once_and_again_with_a_prompt() {
+    let mut world = World::new(Rules::default());
+    (1..=3).for_each(|number| world.register(number));
+    let is_created =
+        |world: &mut World| kinds(&world.beat_plain(1)).contains(&Type::CreatePipelineCommand);
+    assert!(is_created(&mut world));
+    world.core.become_follower();
+    world.core.become_leader(2, world.now);
+    assert!(is_created(&mut world));
+    world.pass(10_000);
+    assert!(!is_created(&mut world));
+    world.core.take_datanodes_to_prompt();
+    world.core.push_pipelines(world.now);
+    assert!(world.core.take_datanodes_to_prompt().iter().any(|it| it.host_name == "dn1"));
+}
