@@ -158,7 +158,8 @@ pub async fn submit<L: Leader>(
     // A first attempt may arrive after its retry, or after the same call from another gateway. The log would recognize the duplicate, but prepare may
     // reject it first.
     if !matches!(kind, WriteKind::Allocation(_)) && is_rejection(&response) {
-        response = leader.repeated(call).await.unwrap_or(response);
+        // A cached rejection may say less: that of a small key is the commit's, not that of the creation before it.
+        response = leader.repeated(call).await.filter(|it| !is_rejection(it)).unwrap_or(response);
     }
     Ok(match kind {
         WriteKind::Recovery => Box::pin(leader.locate_recovered(response)).await,

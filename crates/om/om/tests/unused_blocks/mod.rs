@@ -134,3 +134,17 @@ async fn its_writer_aborts_a_key_and_another_user_does_not() {
     wait_until("the deletion of the block", || deleted(&scm) == [block].into()).await;
     om.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_small_key_whose_creation_is_rejected_in_the_log_gets_that_error() {
+    let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
+    let (om, client) = start(directory.path(), &scm).await;
+    client.ok(create_volume("vol")).await;
+    let mut bucket = create_bucket(BucketLayoutProto::ObjectStore);
+    bucket.create_bucket_request.as_mut().unwrap().bucket_info.quota_in_namespace = Some(1);
+    client.ok(bucket).await;
+    let block = client.reserve("first").await;
+    let rejected = client.send(small_commit("second", None, &block)).await;
+    assert_eq!(rejected.status(), Status::QuotaExceeded);
+    om.shutdown().await.unwrap();
+}
