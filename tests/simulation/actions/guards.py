@@ -77,7 +77,8 @@ class SingleAccount(MeetingFaults):
         if not (grants := self.grants):
             return self.store(enables)
         with grants.survey.turn() as before, self.run.within_one_history():
-            announced = command(self.run, None, *self.words(enables), "--dry-run").decode()
+            # It reads each user and bucket in turn, so a slow link delays it as much as several requests.
+            announced = command(self.run, None, *self.words(enables), "--dry-run", writes=3).decode()
             change = Change(EVERYWHERE, () if enables else ANY_CONTENT, EVERYBODY, cache_seconds=CACHE_SECONDS)
             with grants.survey.changing(" ".join(self.words(enables)), change):
                 self.store(enables)

@@ -54,10 +54,10 @@ def java_error(class_name: str, message: str) -> Exception:
 
 
 @contextlib.contextmanager
-def logged_request(run: Run, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX) -> Iterator[None]:
+def logged_request(run: Run, what: str, seconds: Limit = UNDISTURBED_SECONDS_MAX, writes: int = 1) -> Iterator[None]:
     """Judges and logs the block as one request. A refusal has the same time limit as a success."""
     refusal = None
-    with run.request(what, seconds):
+    with run.request(what, seconds, writes):
         try:
             yield
         except Refused as error:

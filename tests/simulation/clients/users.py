@@ -29,8 +29,8 @@ def error_of(output: bytes, refusals: Mapping[str, str] = REFUSALS) -> Exception
     return next((Refused(kind, text) for kind, pattern in refusals.items() if re.search(pattern, text)), Failed(text))
 
 
-def command(run: Run, user: str | None, *words: object, input: bytes = b"", refusals: Mapping[str, str] = REFUSALS) -> bytes:
-    with logged_request(run, f"{user or 'the administrator'}: ozone {' '.join(map(str, words))}"):
+def command(run: Run, user: str | None, *words: object, input: bytes = b"", refusals: Mapping[str, str] = REFUSALS, writes: int = 1) -> bytes:
+    with logged_request(run, f"{user or 'the administrator'}: ozone {' '.join(map(str, words))}", writes=writes):
         done = run.site.command(*words, user=user, input=input)
         if done.returncode:
             raise error_of(done.stderr or done.stdout, refusals)
