@@ -1,5 +1,6 @@
 //! A program as users wrote it against commit 7030f3a: it must compile and run against every later one, unchanged.
 mod of_120c659a;
+mod of_31840f81;
 mod of_44f55d26;
 mod of_547f417;
 mod of_fa10f44a;
@@ -81,6 +82,9 @@ async fn main() -> Result<(), Anything> {
     of_44f55d26::run(&ozone).await?;
     of_fa10f44a::run(&conf, &ozone).await?;
     of_120c659a::run(&conf, &ozone).await?;
-    println!("programs of 7030f3a, 547f417, 44f55d26, fa10f44a and 120c659a compile and run");
+    of_31840f81::run(&conf, &ozone).await?;
+    println!(
+        "programs of 7030f3a, 547f417, 44f55d26, fa10f44a, 120c659a and 31840f81 compile and run"
+    );
     Ok(())
 }
