@@ -63,6 +63,11 @@ class Site(Deployed):
         return [*self.scms, *self.oms, *self.datanodes, *self.gateways]
 
     @property
+    def om_service(self) -> str:
+        """The id under which SCM knows the OMs."""
+        return SERVICE if self.layout.is_ha else "omServiceIdDefault"
+
+    @property
     def gateway_host(self) -> str:
         return self.network.fqdn(f"m{GATEWAY_DIGIT}")
 

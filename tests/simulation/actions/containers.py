@@ -55,7 +55,8 @@ class Containers(Procedure):
             raise Inapplicable
         self.admin("pipeline", "deactivate", id := choice.choice(pipelines))
         self.admin("pipeline", "create", "--replication-factor", "THREE", refusal="ipeline")
-        self.admin("container", "create")
+        # The default owner would count as another OM service, whose containers are not reclaimed after a restore of SCM.
+        self.admin("container", "create", "--owner", self.site.om_service)
         time.sleep(choice.uniform(0, 20))
         self.admin("pipeline", "activate", id)
 

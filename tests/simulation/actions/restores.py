@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator
 
 from tests.harness import archives, hosts, manual
-from tests.harness.cluster import SERVICE
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import machine_of
 from tests.harness.operated import remove
@@ -376,8 +375,7 @@ class Restores(Procedure):
         self.admin("recovery", "unprotect", "--all")
         if self.truth.look().get("archive"):
             self.reconfigure(NO_ARCHIVE)
-            service = SERVICE if self.site.layout.is_ha else "omServiceIdDefault"
-            self.until("the archive is deleted", lambda: self.site.admin.run("admin", "archive", "delete", service))
+            self.until("the archive is deleted", lambda: self.site.admin.run("admin", "archive", "delete", self.site.om_service))
         self.witnesses.delete_snapshot()
         self.witnesses.delete(*self.witnesses.state)
 
