@@ -57,6 +57,7 @@ OPTIONS = {
     ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
 }
 LAST_RELEASE = "OZONIDE_PREVIOUS=${OZONIDE_PREVIOUS:-$(tools/last-release)}\nexport OZONIDE_PREVIOUS\n"
+FORMAT_5 = "OZONIDE_PREVIOUS=$(tools/last-release 5)\nexport OZONIDE_PREVIOUS\n"
 PACKAGES = needs("command -v micromamba", "micromamba") + "env -u RUSTC_WORKSPACE_WRAPPER tools/package archive deb\n"
 
 CARGO_TEST = "cargo test --release --locked -p workspace-features"
@@ -129,6 +130,8 @@ def step_of(name: str, tests: list[Test]) -> Step:
     command = pytest(*(test.id for test in tests)) + "".join(words for prefixes, words in OPTIONS.items() if name.startswith(prefixes))
     covers = next(paths for prefixes, paths in COVERS.items() if name.startswith(prefixes))
     step = Step(name, command, ALONE, covers=(*covers, f"tests/{name.partition('/')[0]}/", "tests/harness/", "tests/lockstep/"))
+    if any("format_5" in test.fixtures for test in tests):
+        return replace(step, command=FORMAT_5 + command)
     if name.startswith("rehearsal/") or any("previous" in test.fixtures for test in tests):
         return replace(step, command=LAST_RELEASE + command)
     if name.startswith("deploy/test_packages"):

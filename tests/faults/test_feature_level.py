@@ -44,9 +44,9 @@ def test_errors_and_status_follow_a_lowered_level_and_its_finalization(clusters:
     cluster.admin.run("sh", "snapshot", "create", BUCKET, "monday")
 
 
-def test_the_successor_of_a_hung_older_leader_does_not_wait_for_its_report(clusters: Clusters, previous) -> None:
+def test_the_successor_of_a_hung_older_leader_does_not_wait_for_its_report(clusters: Clusters, format_5) -> None:
     cluster = deployed(clusters)
-    cluster.program = lambda name: previous if name == "om1" else cluster.binary
+    cluster.program = lambda name: format_5 if name == "om1" else cluster.binary
     cluster.begin()
     for attempt in range(2):
         cluster.admin.run("admin", "om", "transfer", "-n", "om1")
@@ -69,11 +69,11 @@ def with_a_disabled_user(clusters: Clusters) -> Deployed:
     return cluster
 
 
-def force_downgrade(cluster: Deployed, previous: pathlib.Path, *names: str) -> None:
-    """Starts the previous release on stopped OMs, without the file that prevents that."""
+def force_downgrade(cluster: Deployed, format_5: pathlib.Path, *names: str) -> None:
+    """Starts the release of data format 5 on stopped OMs, without the file that prevents that."""
     for name in names:
         (cluster.metadata(name) / "om-differs-from-others").unlink(missing_ok=True)
-    cluster.program = lambda name: previous if name in names else cluster.binary
+    cluster.program = lambda name: format_5 if name in names else cluster.binary
     cluster.up(*names)
 
 
@@ -85,9 +85,9 @@ def await_failure(cluster: Deployed, name: str) -> None:
         process.kill()
 
 
-def test_an_older_om_starts_only_after_the_level_is_lowered(clusters: Clusters, previous) -> None:
+def test_an_older_om_starts_only_after_the_level_is_lowered(clusters: Clusters, format_5) -> None:
     cluster = with_a_disabled_user(clusters)
-    cluster.program = lambda name: previous if name == "om3" else cluster.binary
+    cluster.program = lambda name: format_5 if name == "om3" else cluster.binary
     cluster.restart("om3")
     await_failure(cluster, "om3")
     assert "its database is intact, but needs a newer release" in cluster.log("om3")
@@ -99,16 +99,16 @@ def test_an_older_om_starts_only_after_the_level_is_lowered(clusters: Clusters, 
     cluster.admin.run("admin", "user", "enable", "bob")
     cluster.admin.run("admin", "om", "lower-feature-level", 5)
     time.sleep(REVIEW_SECONDS)
-    cluster.program = lambda name: previous if name == "om3" else cluster.binary
+    cluster.program = lambda name: format_5 if name == "om3" else cluster.binary
     cluster.restart("om3")
     cluster.until("om3 leads", lambda: cluster.admin.attempt("admin", "om", "transfer", "-n", "om3").returncode == 0)
     cluster.admin.run("sh", "volume", "create", "/downgraded")
 
 
-def test_an_older_follower_that_would_lift_a_restriction_is_stopped(clusters: Clusters, previous) -> None:
+def test_an_older_follower_that_would_lift_a_restriction_is_stopped(clusters: Clusters, format_5) -> None:
     cluster = with_a_disabled_user(clusters)
     cluster.down("om3")
-    force_downgrade(cluster, previous, "om3")
+    force_downgrade(cluster, format_5, "om3")
     await_failure(cluster, "om3")
     cluster.expect_errors("om3: .*a request of a newer feature level")
     assert "The user bob is disabled" in cluster.log("om1")
@@ -119,10 +119,10 @@ def test_an_older_follower_that_would_lift_a_restriction_is_stopped(clusters: Cl
     cluster.await_ready("om3")
 
 
-def test_status_names_an_older_om_that_does_not_enforce_a_restriction(clusters: Clusters, previous) -> None:
+def test_status_names_an_older_om_that_does_not_enforce_a_restriction(clusters: Clusters, format_5) -> None:
     cluster = with_a_disabled_user(clusters)
     cluster.down("om3", "om2", "om1")
-    force_downgrade(cluster, previous, "om2", "om3")
+    force_downgrade(cluster, format_5, "om2", "om3")
     cluster.until("they serve", lambda: cluster.admin.attempt("sh", "volume", "create", "/downgraded").returncode == 0)
     cluster.up("om1")
     cluster.await_ready("om1")

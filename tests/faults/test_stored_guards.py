@@ -58,8 +58,8 @@ def test_a_running_gateway_stores_the_guards_that_a_backup_lacks(clusters):
     cluster.until("the guards are stored again", lambda: stored(cluster) == BOTH)
 
 
-def test_a_released_cluster_stores_its_access_control_once_the_upgrade_is_finalized(clusters, previous):
-    cluster = clusters.add(S3Cluster(previous, clusters.directory("released"), {}, "--datanodes", "1"))
+def test_a_released_cluster_stores_its_access_control_once_the_upgrade_is_finalized(clusters, format_5):
+    cluster = clusters.add(S3Cluster(format_5, clusters.directory("released"), {}, "--datanodes", "1"))
     restart(cluster, VARIABLES)
     cluster.binary = str(clusters.binary)
     restart(cluster, VARIABLES | {"OZONIDE_SINGLE_ACCOUNT": "true"})
@@ -71,24 +71,24 @@ def test_a_released_cluster_stores_its_access_control_once_the_upgrade_is_finali
     assert not guards(cluster)["singleAccount"]
 
 
-def with_an_older_gateway(clusters, previous) -> tuple[S3Cluster, str]:
+def with_an_older_gateway(clusters, format_5) -> tuple[S3Cluster, str]:
     cluster = clusters.add(S3Cluster(clusters.binary, clusters.directory("mixed"), {}, "--datanodes", "1"))
     restart(cluster, VARIABLES)
-    cluster.binary = str(previous)
+    cluster.binary = str(format_5)
     address = add_gateway(cluster, "older", {SETTING: "true"})
     cluster.binary = str(clusters.binary)
     return cluster, address
 
 
-def test_an_older_gateway_admits_no_user_of_a_single_account(clusters, previous):
-    cluster, older = with_an_older_gateway(clusters, previous)
+def test_an_older_gateway_admits_no_user_of_a_single_account(clusters, format_5):
+    cluster, older = with_an_older_gateway(clusters, format_5)
     assert sigv4.request(older, "PUT", "/before", "ann", cluster.secret("ann"))[0] == 200
     switch(cluster, "enable", "single-account")
     assert sigv4.request(older, "PUT", "/after", "bob", cluster.secret("bob"))[0] == 403
 
 
-def test_an_older_gateway_accepts_no_ended_session(clusters, previous):
-    cluster, older = with_an_older_gateway(clusters, previous)
+def test_an_older_gateway_accepts_no_ended_session(clusters, format_5):
+    cluster, older = with_an_older_gateway(clusters, format_5)
     with Provider(cluster.root) as provider:
         federated = cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage").strip()
         is_ann = {"StringEquals": {f"{provider.name}:sub": "ann"}}

@@ -19,6 +19,7 @@ from tests.harness import clients, hosts, invariants, logs
 from tests.harness.clusters import Clusters
 from tests.harness.options import Options
 from tests.harness.prerequisites import REPOSITORY, TARGET, UNAVAILABLE, Unavailable
+from tests.harness.process import run
 from tests.lockstep.control import is_virtual
 
 TESTS = REPOSITORY / "tests"
@@ -232,6 +233,14 @@ def previous(pytestconfig: pytest.Config) -> pathlib.Path:
     if not pytestconfig.option.previous:
         raise Unavailable("the program of the last release is needed: set --previous or OZONIDE_PREVIOUS")
     return pathlib.Path(pytestconfig.option.previous)
+
+
+@pytest.fixture(scope="session")
+def format_5(previous: pathlib.Path) -> pathlib.Path:
+    """The release of data format 5, for tests of what it lacks. It is the last one that does not print its format."""
+    if "Data format" in run(previous, "version").stdout:
+        raise Unavailable('the release of data format 5 is needed: set --previous "$(tools/last-release 5)"')
+    return previous
 
 
 @pytest.fixture(scope="session")

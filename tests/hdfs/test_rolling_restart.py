@@ -101,9 +101,9 @@ def test_a_block_that_began_while_the_peer_was_down_survives_the_next_restart(cl
 
 @pytest.mark.parametrize("order", ["ab", "ba"])
 def test_an_open_file_survives_the_upgrade_of_two_gateways_with_the_changelogs_pause(
-    clusters: Clusters, client: Client, previous: pathlib.Path, order: str
+    clusters: Clusters, client: Client, format_5: pathlib.Path, order: str
 ) -> None:
-    site = TwoGateways(clusters, client, previous)
+    site = TwoGateways(clusters, client, format_5)
     time.sleep(UPGRADE_PAUSE_SECONDS)
     site.flush()
     for name in order:
