@@ -118,7 +118,7 @@ class Fault(Feature):
             del self.run.impaired[name]
 
     def hold(self, names: list[str], seconds: float, notice: float = NOTICE_SECONDS) -> None:
-        # An SCM of the last release that returns before its peers have elected a leader can win, and then stays in safe mode for a heartbeat.
+        # An SCM of 120c659a that returns before its peers have elected a leader can win, and then stays in safe mode for a heartbeat.
         if self.site.programs and set(names) & set(self.site.scms):
             seconds = max(seconds, HEAD_START_SECONDS)
         with self.impairing(names, notice):

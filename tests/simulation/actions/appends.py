@@ -44,7 +44,7 @@ class Log:
 class Appends(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "appends", 0.12, ("ofs",), HSYNC
     PREFERS = ("hdfs", "short-merge-grace")
-    # The last release does not merge blocks.
+    # 120c659a does not merge blocks.
     EXCLUDES = ("upgrade",)
 
     def start(self) -> None:

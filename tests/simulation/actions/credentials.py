@@ -340,7 +340,7 @@ class Credentials(Issuing):
 class NamedPolicies(Issuing):
     """One named policy with three attachments: to the user Fay, to the group of Gus, and to a role that both can assume."""
 
-    # The last release has no named policies.
+    # 120c659a has no named policies.
     NAME, CHANCE, NEEDS, EXCLUDES = "named-policies", 0.12, ("access-control",), ("upgrade",)
     COVERS = ("admin group create",)
     POLICY, GROUP, CLERK = "books", "clerks", "clerk"

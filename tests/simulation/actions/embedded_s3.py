@@ -31,7 +31,7 @@ class DatanodeClient(ObjectStore):
 
 class EmbeddedS3(Feature):
     NAME, CHANCE, NEEDS, SETTINGS = "embedded-s3", 0.15, ("objects",), {"ozonide.s3.embedded": "true"}
-    # The last release has no embedded gateway, and a gateway with a wrong clock has to reject every signature. `other-settings` and `site-guards`
+    # 120c659a has no embedded gateway, and a gateway with a wrong clock has to reject every signature. `other-settings` and `site-guards`
     # give each gateway its own settings.
     EXCLUDES = ("upgrade", "clocks", "other-settings", "site-guards")
 

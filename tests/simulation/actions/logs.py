@@ -204,7 +204,7 @@ class Logs(Feature):
         return log.seal(found)
 
     def require_fencing(self) -> None:
-        """Makes a lease recovery inapplicable while a container may be stuck in CLOSING on datanodes of the last release.
+        """Makes a lease recovery inapplicable while a container may be stuck in CLOSING on datanodes of 120c659a.
 
         Those finalize no block in such a container, and an election can lose its close command; see docs/reference/failure-detection.md."""
         datanodes, recent = set(self.site.datanodes), self.run.latency.since(time.monotonic() - CLOSE_REPEATED_SECONDS)
@@ -219,7 +219,7 @@ class Logs(Feature):
                 time.sleep(own.choice([0, 0, 0.002, 0.05]))
                 self.write(log, stream, own)
 
-        # In a gateway of the last release, the failure of a writer also fails a lease recovery that uses the same pipeline.
+        # In a gateway of 120c659a, the failure of a writer also fails a lease recovery that uses the same pipeline.
         may_race = not self.site.programs.keys() & set(self.site.gateways)
         for stream in list(log.streams):
             stream.may_fail, own = True, random.Random(choice.random())
@@ -312,7 +312,7 @@ class Logs(Feature):
         with self.any_log(choice) as log:
             if len(log.names) == NAMES_MAX or log.is_in_doubt or any(isinstance(it.client, Ofs) for it in log.streams):
                 raise Inapplicable
-            # The last release fails the retried close of a file without a mode that was renamed during an append.
+            # 120c659a fails the retried close of a file without a mode that was renamed during an append.
             if "previous" in self.run.programs and any(it.version.start for it in log.streams):
                 raise Inapplicable
             old, self.readers = log.path, [it for it in self.readers if it.path != log.path]

@@ -31,7 +31,7 @@ class ByPolicies(Surveyed):
     """A bucket to which only policies admit the users, so that the single account makes no difference to it."""
 
     NEEDS, superuser = (Secure.NAME, AccessControl.NAME, Users.NAME), "admin"
-    # In the last release, a user can get around a policy through a trash or a link.
+    # In 120c659a, a user can get around a policy through a trash or a link.
     EXCLUDES = ("upgrade",)
 
     def fill(self) -> None:

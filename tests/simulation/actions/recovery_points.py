@@ -53,7 +53,7 @@ class RecoveryPoints(Procedure):
         return report
 
     def begin(self) -> Json:
-        """Also makes the action inapplicable on the last release, which has neither recovery points nor their commands."""
+        """Also makes the action inapplicable on 120c659a, which has neither recovery points nor their commands."""
         if "recoveryPoints" not in (report := super().begin()):
             raise Inapplicable
         return report

@@ -55,7 +55,7 @@ class DomainName(Feature):
     SETTINGS = {"ozone.s3g.domain.name": DOMAIN}
 
     def configure(self) -> None:
-        """Adds the gateways' host names to the domain names, because the last release serves path-style requests only under listed names."""
+        """Adds the gateways' host names to the domain names, because 120c659a serves path-style requests only under listed names."""
         hosts = [address.partition(":")[0] for address in self.site.s3_addresses]
         self.site.settings |= dict.fromkeys(self.SETTINGS, ",".join([DOMAIN, *hosts]))
         self.site.write_configuration()
@@ -66,7 +66,7 @@ class SignedRequests(Surveyed):
 
     NAME, CHANCE, VOLUME = "signed-requests", 0.04, "s3v"
     NEEDS, PREFERS = (AccessControl.NAME, Users.NAME), (DomainName.NAME,)
-    # In the last release, a form can write to any bucket of its signer.
+    # In 120c659a, a form can write to any bucket of its signer.
     EXCLUDES = ("upgrade",)
     # The name of a second bucket that Alice owns.
     INBOX = "signed-inbox"

@@ -33,7 +33,7 @@ class SiteGuards(MeetingFaults):
 
     @classmethod
     def excludes(cls, other: type[Feature]) -> bool:
-        """The last release has neither guard. With access control, modes admit an S3 user only in a secure cluster."""
+        """120c659a has neither guard. With access control, modes admit an S3 user only in a secure cluster."""
         return issubclass(other, Finalization) or other.NAME == "access-control"
 
     def start(self) -> None:

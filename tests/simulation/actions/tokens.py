@@ -85,7 +85,7 @@ class WebTokens(Issuing):
 
     A Deny, which is changed now and then, keeps contractors from the salaries. It also applies to users whose groups are unknown."""
 
-    # The last release has no policies by claim.
+    # 120c659a has no policies by claim.
     NAME, CHANCE, NEEDS, EXCLUDES = "web-tokens", 0.08, ("access-control",), ("upgrade",)
     HOST, STAFF, NARROWING = f"{provider.HOST}/staff", "staff", "holidays"
     OPEN, CLOSED = "/personnel/holidays", "/personnel/salaries"

@@ -14,7 +14,7 @@ from tests.simulation.fault import HEARTBEAT_SECONDS
 from tests.simulation.outcomes import Inapplicable, Violation
 from tests.simulation.procedure import Procedure
 
-# The disks are large, because the last release reserves the full size of each open container.
+# The disks are large, because 120c659a reserves the full size of each open container.
 DISK_BYTES = 500 << 30
 ONE_ACCOUNT = "belong to one account"
 GATEWAY_ORDER = ("s3g", "hdfs", "httpfs", "nbd")
