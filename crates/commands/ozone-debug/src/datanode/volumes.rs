@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use container_store::container::descriptor_path;
 use container_store::{StoreSettings, is_bare, tables};
+use hdds_types::ContainerId;
 use ozone_cli::Failure;
 use ozone_cli::output::stderr_line;
 use ozone_config::Configuration;
@@ -94,8 +96,11 @@ impl Volumes {
         }
         let host = Host::default();
         for group in directories(&current)? {
-            for dir in directories(&group)?.into_iter().filter(|dir| !is_bare(&host, dir)) {
-                if let Some(id) = dir.file_name().and_then(|name| name.to_str()?.parse().ok()) {
+            for dir in directories(&group)? {
+                // The descriptor is checked first, because `is_bare` may list all block files.
+                if let Some(id) = dir.file_name().and_then(|name| name.to_str()?.parse().ok())
+                    && (descriptor_path(&dir, ContainerId(id)).exists() || !is_bare(&host, &dir))
+                {
                     self.containers.push(ContainerDir { id, dir, volume: Rc::clone(&volume) });
                 }
             }
