@@ -16,7 +16,10 @@
   <!-- The disk is shared with the operating system. -->
   <property><name>hdds.datanode.volume.min.free.space</name><value>1GB</value></property>
 
-  <!-- The S3 endpoint. Enable authentication (docs/s3/users.md) before you set these to 0.0.0.0. -->
+  <!-- The machines that ports without authentication serve. -->
+  <property><name>ozonide.trusted.networks</name><value>127.0.0.1</value></property>
+
+  <!-- The S3 endpoint. For other machines, enable access control (docs/s3/users.md), and set these to 0.0.0.0. -->
   <property><name>ozone.s3g.http-bind-host</name><value>127.0.0.1</value></property>
   <property><name>ozone.s3g.https-bind-host</name><value>127.0.0.1</value></property>
 
@@ -37,4 +40,10 @@
   <property><name>hdds.datanode.https-bind-host</name><value>127.0.0.1</value></property>
   <property><name>ozone.s3g.webadmin.http-bind-host</name><value>127.0.0.1</value></property>
   <property><name>ozone.s3g.webadmin.https-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>ozone.recon.http-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>ozone.recon.https-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>dfs.namenode.rpc-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>ozonide.hdfs.http-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>ozonide.hdfs.https-bind-host</name><value>127.0.0.1</value></property>
+  <property><name>httpfs.http.hostname</name><value>127.0.0.1</value></property>
 </configuration>

@@ -19,8 +19,10 @@ data:
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
   OZONE_LOG_DIR: /data/log
-  # It applies only to a new cluster that has an administrator.
-  OZONIDE_SINGLE_ACCOUNT: "true"
+  # Required: the network of the pods, such as 10.244.0.0/16. The NetworkPolicy narrows it to this cluster's pods.
+  OZONE-SITE.XML_ozonide.trusted.networks: ""
+  # The Secret `ozone` may name another. Without OZONIDE_SECRET_KEY there, the first gateway prints the secret.
+  OZONIDE_ACCESS_KEY: admin
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB
   # Each daemon reads only its own. The primordial SCM creates the cluster, and the others join it.
   ENSURE_SCM_INITIALIZED: /data/metadata/scm/current/VERSION

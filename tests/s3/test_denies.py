@@ -204,11 +204,34 @@ def world(cluster: S3Cluster, worlds: dict[S3Cluster, World]) -> World:
     return worlds[cluster]
 
 
+def with_body(path: str, body: str, headers: dict[str, str]) -> Request:
+    return Request("PUT", path, headers | {"x-amz-checksum-crc32": crc32(body.encode())}, body)
+
+
+def lock_probes(row: Row) -> list[Probe]:
+    """Sets the lock by the headers of an upload, and by a body beside headers that say something else."""
+    name = row.name.partition("object-lock-")[2]
+    if name == "legal-hold":
+        header, opposite = "x-amz-object-lock-legal-hold", {"ON": "OFF", "OFF": "ON"}
+        by_body = {it: with_body("/k?legal-hold", f"<LegalHold><Status>{it}</Status></LegalHold>", {header: opposite[it]}) for it in row.values}
+        return [Probe(it, request) for it in row.values for request in (Request("PUT", "/new", {header: it}), by_body[it])]
+    found = []
+    for mode, other in (("GOVERNANCE", "COMPLIANCE"), ("COMPLIANCE", "GOVERNANCE")):
+        headers = {"x-amz-object-lock-mode": mode, "x-amz-object-lock-retain-until-date": FUTURE}
+        body = f"<Retention><Mode>{mode}</Mode><RetainUntilDate>{FUTURE}</RetainUntilDate></Retention>"
+        ignored = {"x-amz-object-lock-mode": other, "x-amz-object-lock-retain-until-date": PAST}
+        for request in (Request("PUT", "/new", headers), with_body("/k?retention", body, ignored)):
+            by_name = {"mode": Probe(mode, request), "retain-until-date": Probe(FUTURE, request)}
+            found.append(by_name.get(name) or Probe("100000", request, "NumericLessThan"))
+    return found
+
+
 def header_probes(world: World, row: Row) -> list[Probe]:
     put, source = functools.partial(Request, "PUT", "/new"), {"x-amz-copy-source": f"/{world.bucket}/k"}
-    lock = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": FUTURE}
     kms, name = {"x-amz-server-side-encryption": "aws:kms"}, row.name.removeprefix("s3:")
-    ownership = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>"
+    if name == "x-amz-object-ownership":
+        bodies = {it: f"<OwnershipControls><Rule><ObjectOwnership>{it}</ObjectOwnership></Rule></OwnershipControls>" for it in row.values}
+        return [Probe(it, with_body("?ownershipControls", body, {name: "ignored"})) for it, body in bodies.items()]
     # Each entry has the value, unless the row lists the values; the rest of the request; and optionally the rest of the header's name.
     value, request, *suffix = {
         "acl": ("", put()),
@@ -223,10 +246,6 @@ def header_probes(world: World, row: Row) -> list[Probe]:
         "grant-write": (f"id={world.owner}", Request("PUT", "?acl")),
         "meta-*": (TAG, put(), "team"),
         "metadata-directive": ("", put(source)),
-        "object-lock-legal-hold": ("", put()),
-        "object-lock-mode": ("", put(lock)),
-        "object-lock-retain-until-date": (FUTURE, put(lock)),
-        "object-ownership": ("", Request("PUT", "?ownershipControls", {"x-amz-checksum-crc32": crc32(ownership.encode())}, ownership)),
         "sdk-checksum-algorithm": ("CRC32", put({"x-amz-checksum-crc32": crc32(b"")})),
         "server-side-encryption": ("", put()),
         "server-side-encryption-aws-kms-key-id": ("first", put(kms)),
@@ -244,6 +263,8 @@ def header_probes(world: World, row: Row) -> list[Probe]:
 
 
 def probes(world: World, row: Row, caller: str) -> list[Probe]:
+    if row.name.startswith(("s3:object-lock-", "s3:x-amz-object-lock-")):
+        return lock_probes(row)
     if row.name.startswith("s3:x-amz-"):
         return header_probes(world, row)
     if row.name == "ISSUER:*":

@@ -457,6 +457,17 @@ pub fn om_nodes(conf: &Configuration, service: Option<&str>) -> Result<Vec<OmNod
     Ok(nodes)
 }
 
+/// The hosts of the cluster's OMs, SCMs and Recon, as far as the configuration names them.
+pub fn server_hosts(conf: &Configuration) -> Vec<String> {
+    let services = om_services(conf).unwrap_or_default();
+    let services = services.iter().map(|service| Some(service.as_str())).chain([None]);
+    let oms =
+        services.flat_map(|service| om_nodes(conf, service).unwrap_or_default()).map(|om| om.rpc);
+    let scms = scm_nodes(conf).unwrap_or_default().into_iter().filter_map(|scm| scm.client);
+    let recon = recon_address_for_datanodes(conf).ok().flatten();
+    oms.chain(scms).chain(recon).map(|address| address.host).collect()
+}
+
 /// Host and port of an address key, if set.
 fn host_and_port(
     conf: &Configuration,

@@ -283,7 +283,8 @@ impl UserChange {
     fn audited(&self) -> String {
         let disabled = self.is_disabled.map(|it| format!(", disabled={it}")).unwrap_or_default();
         let ended = if self.ends_sessions { ", endSessions=true" } else { "" };
-        format!("user={}{disabled}{ended}", self.name)
+        let revoked = if self.revokes_logins { ", revokeLogins=true" } else { "" };
+        format!("user={}{disabled}{ended}{revoked}", self.name)
     }
 }
 
@@ -326,7 +327,10 @@ impl Change {
     pub fn audited(&self) -> (&'static str, String) {
         let key = |user: &str, id: &str| format!("user={user}, accessKey={id}");
         match &self.action {
-            Some(Action::CreateUser(it)) => ("CREATE_USER", format!("user={}", it.name)),
+            Some(Action::CreateUser(it)) => {
+                let inherits = if it.inherits { ", inherit=true" } else { "" };
+                ("CREATE_USER", format!("user={}{inherits}", it.name))
+            }
             Some(Action::DeleteUser(name)) => ("DELETE_USER", format!("user={name}")),
             Some(Action::CreateKey(it)) => ("CREATE_ACCESS_KEY", key(&it.user, &it.id)),
             Some(Action::UpdateKey(it)) => (

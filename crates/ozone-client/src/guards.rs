@@ -26,7 +26,21 @@ impl OzoneClient {
     /// # Errors
     /// See [`ClientError`].
     pub async fn guards(&self) -> Result<Response, ClientError> {
-        let request = Extended::ReadGuards(Query::default()).into_request();
+        self.query_guards(Query::default()).await
+    }
+
+    /// For a proxy: checks that its user's key file, which was issued at this time, is not revoked.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` if it is, or see [`ClientError`].
+    pub async fn check_key_file(&self, issued_ms: u64) -> Result<(), ClientError> {
+        let mut query = Query::default();
+        query.key_issued = Some(issued_ms);
+        self.query_guards(query).await.map(drop)
+    }
+
+    async fn query_guards(&self, query: Query) -> Result<Response, ClientError> {
+        let request = Extended::ReadGuards(query).into_request();
         match Box::pin(self.om().submit(request)).await {
             Err(error) if error.status() == Some(Status::NotSupportedOperation) => {
                 Ok(Response::default())

@@ -190,6 +190,13 @@ impl OzoneClient {
         Self { blocks: self.blocks.with_reserve(reserve), ..client }
     }
 
+    /// Returns a gateway's client for the requests that come from `address`, which policies may restrict.
+    #[must_use]
+    pub fn for_client_at(mut self, address: Option<std::net::IpAddr>) -> Self {
+        self.om.client_address = address;
+        self
+    }
+
     /// Returns a client whose newly written keys are owned by `owner`.
     #[must_use]
     pub fn writing_for(&self, owner: &str) -> Self {

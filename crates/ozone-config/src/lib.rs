@@ -330,6 +330,21 @@ impl Configuration {
         parse(&text).ok_or_else(|| self.malformed(key, &text, accepted))
     }
 
+    /// `ozonide.trusted.networks`: the networks that may use ports without authentication. Each entry is a CIDR block or one address.
+    ///
+    /// # Errors
+    /// An entry is neither.
+    pub fn trusted_networks(&self) -> Result<Vec<ipnet::IpNet>, ConfigError> {
+        const KEY: &str = "ozonide.trusted.networks";
+        let accepted = "networks or addresses, separated by commas, such as 10.1.0.0/16,10.2.0.7";
+        let parse = |entry: &str| {
+            let network =
+                entry.parse().or_else(|_| entry.parse::<std::net::IpAddr>().map(Into::into));
+            network.map_err(|_| self.malformed(KEY, entry, accepted))
+        };
+        self.list(KEY)?.iter().flat_map(|entry| entry.split_whitespace()).map(parse).collect()
+    }
+
     /// The error for a value that is not understood; `accepted` completes "expected …".
     pub fn malformed(&self, key: &str, value: &str, accepted: &str) -> ConfigError {
         let old_name = self.entry(key).and_then(|entry| entry.old_name.as_deref());

@@ -22,6 +22,18 @@ const IGNORED_WITH_RANGER: [&str; 6] = [
     "ozone.readonly.administrators.groups",
 ];
 
+/// The ports of a secure cluster that authenticate only with a further switch.
+const SWITCHED_PORTS: [(&str, &str); 3] = [
+    ("hdds.grpc.tls.enabled", "the ports between daemons, 9872, 9894, 9895, 9856, 9857 and 9886"),
+    ("hdds.block.token.enabled", "the datanodes' ports 9855, 9858 and 9859"),
+    ("hdds.container.token.enabled", "the datanodes' ports 9855, 9858 and 9859"),
+];
+const WEB_PORTS: [(&str, &str); 3] = [
+    ("ozone.om.http.auth.type", "the OMs' web port 9874"),
+    ("hdds.scm.http.auth.type", "the SCMs' web port 9876"),
+    ("hdds.datanode.http.auth.type", "the datanodes' web port 9882"),
+];
+
 /// Options of `ozone check-migration`.
 #[derive(Args, Debug)]
 pub struct CheckMigrationArgs {
@@ -36,6 +48,7 @@ enum Consequence {
     Rejected,
     NotEnforced,
     Unsupported,
+    Stricter,
     Unchecked,
     Ignored,
 }
@@ -46,6 +59,7 @@ impl Consequence {
             Self::Rejected => "A daemon does not start with:",
             Self::NotEnforced => "These guards are not enforced:",
             Self::Unsupported => "These grant nothing, and a deny that depends on one applies:",
+            Self::Stricter => "These let fewer requests pass than in Java Ozone:",
             Self::Unchecked => "Not checked:",
             Self::Ignored => "These have no effect:",
         }
@@ -71,7 +85,16 @@ impl Report {
             }
         }
         let guards = unenforced::record(&mut conf.clone(), &DAEMONS)?;
-        self.add(Consequence::NotEnforced, guards.iter().filter(|guard| !guard.is_for_oms));
+        self.add(Consequence::Rejected, guards.iter().filter(|guard| guard.prevents_start));
+        self.add(
+            Consequence::NotEnforced,
+            guards.iter().filter(|it| !it.is_for_oms && !it.prevents_start),
+        );
+        self.add_open_ports(conf)?;
+        if conf.boolean("ozone.acl.enabled", false)? && !conf.is_set("ozone.acl.authorizer.class") {
+            let line = "ozone.acl.enabled (the native authorizer enforces the ACLs, unless ozone.acl.authorizer.class names another)";
+            self.add(Consequence::Stricter, [line]);
+        }
         let is_named = |key: &str| guards.iter().any(|guard| guard.key == key);
         self.add(Consequence::Ignored, conf.not_yet().iter().filter(|it| !is_named(&it.key)));
         self.add(Consequence::Ignored, conf.unknown_keys());
@@ -82,6 +105,39 @@ impl Report {
                 self.add(Consequence::Ignored, [format!("{key} ({reason})")]);
             }
         }
+        Ok(())
+    }
+
+    /// Names the ports that authenticate nobody, each with the setting that would change that.
+    fn add_open_ports(&mut self, conf: &Configuration) -> Result<(), ConfigError> {
+        let is_off = |key: &str| conf.boolean(key, false).map(|is_on| !is_on);
+        let mut open = Vec::new();
+        if is_off("ozone.security.enabled")? {
+            open.push("every port (ozone.security.enabled)".to_owned());
+        } else {
+            for (key, ports) in SWITCHED_PORTS {
+                open.extend(is_off(key)?.then(|| format!("{ports} ({key})")));
+            }
+            let has_spnego = !is_off("ozone.security.http.kerberos.enabled")?;
+            for (key, port) in
+                WEB_PORTS.into_iter().filter(|_| !conf.is_set(hadoop_auth::keys::KEY_FILE))
+            {
+                let is_guarded =
+                    has_spnego && conf.string(key, "simple")?.eq_ignore_ascii_case("kerberos");
+                open.extend(
+                    (!is_guarded)
+                        .then(|| format!("{port} (ozone.security.http.kerberos.enabled, {key})")),
+                );
+            }
+        }
+        let (consequence, remedy) = match conf.trusted_networks()?.is_empty() {
+            true => (Consequence::Rejected, "enable that, or set ozonide.trusted.networks"),
+            false => (Consequence::Stricter, "only ozonide.trusted.networks are served"),
+        };
+        self.add(
+            consequence,
+            open.iter().map(|ports| format!("no authentication on {ports}; {remedy}")),
+        );
         Ok(())
     }
 
@@ -103,9 +159,23 @@ impl Report {
         Ok(settings.cache_file(Document::Policies))
     }
 
-    fn add_policies(&mut self, path: PathBuf) -> anyhow::Result<()> {
+    fn add_policies(&mut self, path: PathBuf, checks_subtrees: bool) -> anyhow::Result<()> {
         let engine = RangerFiles::beside(path.clone()).engine()?;
         self.add(Consequence::Unsupported, engine.unsupported());
+        let (consequence, effect) = match checks_subtrees {
+            true => (
+                Consequence::Stricter,
+                "also stops the deletion or renaming of a directory above its keys",
+            ),
+            false => (
+                Consequence::NotEnforced,
+                "is passed by deleting or renaming a directory above its keys (ozonide.ranger.subtrees.checked)",
+            ),
+        };
+        self.add(
+            consequence,
+            engine.denies_on_keys().iter().map(|policy| format!("the deny of {policy} {effect}")),
+        );
         if engine.policies.service_name().is_empty() {
             let line = format!(
                 "the service definition, zones and tags, which the export {} lacks; the plugin's cache has them",
@@ -160,8 +230,11 @@ pub fn run(global: &GlobalArgs, args: CheckMigrationArgs) -> Result<(), Failure>
         Ok(_) => {}
         Err(error) => report.add(Consequence::Rejected, [format!("{error:#}")]),
     }
+    let checks_subtrees = conf.boolean("ozonide.ranger.subtrees.checked", true)?;
     for path in policies {
-        report.add_policies(path).map_err(|error| Failure::new(format!("{error:#}")))?;
+        report
+            .add_policies(path, checks_subtrees)
+            .map_err(|error| Failure::new(format!("{error:#}")))?;
     }
     report.print()?;
     if report.0.first().is_some_and(|(worst, _)| *worst <= Consequence::Unsupported) {

@@ -237,7 +237,7 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
 
 /// Starts the S3 gateway, once the guards, users and buckets of the `OZONIDE_*` variables are stored.
 pub(crate) async fn start_s3g(conf: Configuration) -> anyhow::Result<Gateway> {
-    crate::first_guards::store(&s3_gateway::logged_in(&conf)?).await?;
+    crate::first_guards::store(&s3_gateway::logged_in(&conf)?, false).await?;
     if let Some(manifest) = Environment::default().manifest()? {
         entrypoint::apply(&manifest, &s3_gateway::logged_in(&conf)?).await?;
     }
@@ -388,7 +388,7 @@ fn run<D>(
                 crate::background::report_started();
                 if !is_secure {
                     tracing::info!(
-                        "security is disabled: any client that reaches the ports can read, change and delete \
+                        "security is disabled: this machine and ozonide.trusted.networks can read, change and delete \
                          everything (docs/deploy/security.md)"
                     );
                 }
@@ -429,12 +429,18 @@ fn runtime(workers: Option<usize>) -> std::io::Result<tokio::runtime::Runtime> {
 /// How long work that was left on the way may hold up the end of the process.
 pub const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Names the guards that the `daemons` of this process do not enforce, and records them for `ozone admin status`.
+/// Names the guards that the `daemons` of this process do not enforce, and records them for `ozone admin status`. It fails
+/// for one that would keep somebody out.
 pub(crate) fn report_guards(
     conf: &mut Configuration,
     daemons: &[&str],
 ) -> Result<Vec<UnenforcedSetting>, ConfigError> {
     let found = unenforced::record(conf, daemons)?;
+    let fatal: Vec<_> =
+        found.iter().filter(|it| it.prevents_start).map(ToString::to_string).collect();
+    if !fatal.is_empty() {
+        return Err(ConfigError::Unguarded(fatal.join("\n  ")));
+    }
     for setting in &found {
         if !setting.is_for_oms {
             tracing::warn!("{setting}");

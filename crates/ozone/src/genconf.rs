@@ -51,11 +51,13 @@ pub fn run(args: &GenconfArgs) -> Result<(), Failure> {
     output::line(&format!("ozone-site.xml has been generated at {directory}"))
 }
 
+const TRUSTED: &str = "ozonide.trusted.networks";
+
 fn template(security: bool) -> String {
     let kerberos: BTreeSet<_> = tags::keys_of("KERBEROS").filter(|_| security).collect();
     let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\" standalone=\"yes\"?>\n");
     xml.push_str("<configuration>\n");
-    for key in tags::keys_of("REQUIRED").chain(kerberos) {
+    for key in tags::keys_of("REQUIRED").chain(kerberos).chain([TRUSTED]) {
         let _ = writeln!(
             xml,
             "    <property>\n        <name>{key}</name>\n        <value>{}</value>\n    </property>",
@@ -70,6 +72,7 @@ fn value(key: &str) -> &'static str {
         // Java writes /tmp itself, whose mode a daemon would set to 700.
         "ozone.metadata.dirs" => "/tmp/ozone",
         "ozone.om.address" | "ozone.scm.names" | "ozone.scm.client.address" => "localhost",
+        TRUSTED => "127.0.0.1",
         "ozone.security.enabled" | "ozone.security.http.kerberos.enabled" => "true",
         _ if key.ends_with(".filter.initializers") => {
             "org.apache.hadoop.security.AuthenticationFilterInitializer"
@@ -96,7 +99,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         for security in [false, true] {
             let conf = generate(&directory, security);
-            assert_eq!(conf.written().count(), 4);
+            assert_eq!(conf.written().count(), 5);
             assert_eq!(conf.raw("ozone.scm.names"), Some("localhost"));
         }
         let missing = directory.path().join("missing");

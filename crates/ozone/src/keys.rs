@@ -8,6 +8,8 @@ use hadoop_auth::keys::{KEY_FILE, Keys};
 use ozone_cli::GlobalArgs;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
+use ozone_client::OmAddress;
+use s3_identities::Identities;
 
 /// `ozone keys`.
 #[derive(Args, Debug)]
@@ -32,6 +34,11 @@ pub enum KeysCommand {
         /// Output file [default: standard output]
         #[arg(short, long, value_name = "FILE")]
         out: Option<PathBuf>,
+    },
+    /// Invalidate the key files, delegation tokens and sessions that a user has got so far
+    Revoke {
+        /// User name
+        name: String,
     },
     /// Print a short-lived Authorization header for the daemons' HTTP endpoints
     Header,
@@ -58,6 +65,11 @@ pub fn run(global: &GlobalArgs, command: &KeysCommand) -> Result<(), Failure> {
                 Some(file) => save(file, &line),
                 None => session.print(line.trim_end()),
             }
+        }
+        KeysCommand::Revoke { name } => {
+            let session = session()?;
+            let client = session.client_of(&OmAddress::default())?;
+            session.block_on(async { Ok(Identities(&client).revoke_logins(name).await?) })
         }
         KeysCommand::Header => {
             let session = session()?;

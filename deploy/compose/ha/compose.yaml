@@ -1,6 +1,6 @@
 # Three SCMs, three Ozone Managers, four datanodes, an S3 gateway and the console. With the fourth datanode, data keeps three replicas after the loss of one.
-# S3 is at http://127.0.0.1:9878, and the console at http://127.0.0.1:9888. Without OZONIDE_ACCESS_KEY and OZONIDE_SECRET_KEY, both are
-# open to anybody. The services start in any order.
+# S3 is at http://127.0.0.1:9878, and the console at http://127.0.0.1:9888. Without OZONIDE_SECRET_KEY, the first start prints the
+# administrator's secret: see `docker compose logs s3g`. The services start in any order.
 name: ozonide-ha
 
 x-settings: &settings
@@ -20,7 +20,9 @@ x-settings: &settings
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
   OZONE_LOG_DIR: /data/log
-  OZONIDE_ACCESS_KEY: ${OZONIDE_ACCESS_KEY:-}
+  OZONIDE_ACCESS_KEY: ${OZONIDE_ACCESS_KEY:-admin}
+  # The containers of this file, without the address from which published ports are reached.
+  OZONE-SITE.XML_ozonide.trusted.networks: ${OZONIDE_NETWORK:-172.30.98}.128/25
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB
   # Each daemon reads only its own. The primordial SCM creates the cluster, and the others join it.
   ENSURE_SCM_INITIALIZED: /data/metadata/scm/current/VERSION
@@ -102,7 +104,7 @@ services:
     environment:
       <<: *settings
       OZONIDE_SECRET_KEY: ${OZONIDE_SECRET_KEY:-}
-      # It applies only to a new cluster that has an administrator.
+      # It applies only to a new cluster.
       OZONIDE_SINGLE_ACCOUNT: ${OZONIDE_SINGLE_ACCOUNT:-true}
       OZONIDE_BUCKETS: ${OZONIDE_BUCKETS:-}
     healthcheck:
@@ -122,6 +124,14 @@ services:
     healthcheck:
       <<: *healthcheck
       test: [CMD, curl, -fsS, "http://127.0.0.1:9888/health/ready"]
+
+networks:
+  default:
+    ipam:
+      config:
+        - subnet: ${OZONIDE_NETWORK:-172.30.98}.0/24
+          gateway: ${OZONIDE_NETWORK:-172.30.98}.1
+          ip_range: ${OZONIDE_NETWORK:-172.30.98}.128/25
 
 volumes:
   scm1:

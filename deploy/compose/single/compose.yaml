@@ -1,5 +1,5 @@
 # All daemons in one container, with one replica. S3 is at http://127.0.0.1:9878, and the console at http://127.0.0.1:9888.
-# Without OZONIDE_ACCESS_KEY and OZONIDE_SECRET_KEY, both are open to anybody.
+# Without OZONIDE_SECRET_KEY, the first start prints the administrator's secret: see `docker compose logs`.
 name: ozonide
 
 services:
@@ -13,7 +13,7 @@ services:
       OZONE-SITE.XML_ozone.recon.http-bind-host: 0.0.0.0
       OZONIDE_ACCESS_KEY: ${OZONIDE_ACCESS_KEY:-}
       OZONIDE_SECRET_KEY: ${OZONIDE_SECRET_KEY:-}
-      # It applies only to a new cluster that has an administrator.
+      # It applies only to a new cluster.
       OZONIDE_SINGLE_ACCOUNT: ${OZONIDE_SINGLE_ACCOUNT:-true}
       OZONIDE_BUCKETS: ${OZONIDE_BUCKETS:-}
       OZONE_LOG_DIR: /data/log

@@ -18,8 +18,9 @@ admin:
   existingSecret: ""
 
 security:
-  # Without it, only the NetworkPolicy protects the ports of an `ha` cluster other than S3.
   enabled: true
+  # Required without security: the network of the pods, such as 10.244.0.0/16. The NetworkPolicy narrows it.
+  trustedNetworks: []
   # A Secret with the keys `cluster.keys` and `encryption.keys`. By default, one is generated.
   existingSecret: ""
   # The names of the master keys that a new Secret may lack, because no object needs them.

@@ -4,8 +4,8 @@
 //!  unenforced.tsv ─► each daemon, at its start ─┬─► its log
 //!                                               └─► /conf, or a gateway's heartbeat ─► a problem in the report
 //! ```
-//! A row has the key, the daemons, a condition, a setting that makes the guard needless, and advice. Daemons report the positions of
-//! rows, because a heartbeat is small, so rows are only ever appended.
+//! A row has the fields of [`Guard`]. Daemons report the numbers of rows, because a heartbeat is small, so a number is never used again.
+//! A guard that would keep somebody out prevents the start instead.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,9 +26,12 @@ const RESPONSE_BYTES_MAX: usize = 4096;
 /// A row of the table.
 #[derive(Debug)]
 struct Guard {
+    position: u32,
     key: &'static str,
     /// The subcommands of the daemons that the guard concerns, separated by commas, or `all`.
     daemons: &'static str,
+    /// Those of them that do not start with it.
+    stops: &'static str,
     /// Which values count as a restriction: `set` for any but the default, `=VALUE`, `!VALUE`, `<NUMBER`, or `~PART|PART` for a value with such a part.
     /// `om` is like `set`, for a guard that only the Ozone Managers enforce.
     condition: &'static str,
@@ -40,9 +43,17 @@ struct Guard {
 static GUARDS: LazyLock<Vec<Guard>> = LazyLock::new(|| {
     let guard = |line: &'static str| {
         let mut cells = line.split('\t');
-        let [key, daemons, condition, unless, advice] =
-            [(); 5].map(|()| cells.next().unwrap_or_default());
-        Guard { key, daemons, condition, unless, advice }
+        let [position, key, daemons, stops, condition, unless, advice] =
+            [(); 7].map(|()| cells.next().unwrap_or_default());
+        Guard {
+            position: position.parse().unwrap_or(u32::MAX),
+            key,
+            daemons,
+            stops,
+            condition,
+            unless,
+            advice,
+        }
     };
     include_str!("unenforced.tsv").lines().map(guard).collect()
 });
@@ -85,6 +96,8 @@ pub struct UnenforcedSetting {
     pub key: &'static str,
     /// Whether the guard takes effect if the Ozone Managers have it too. Only `ozone admin status` can check that.
     pub is_for_oms: bool,
+    /// Whether the daemon must not start.
+    pub prevents_start: bool,
     place: String,
     advice: &'static str,
 }
@@ -109,17 +122,19 @@ pub fn record(
     let others = OTHER_FILES.iter().filter_map(|name| conf.of_file(name).ok()?);
     let files: Vec<_> = std::iter::once(conf.clone()).chain(others).collect();
     let mut found = Vec::new();
-    for (position, guard) in (0..).zip(GUARDS.iter()) {
+    let concerns = |list: &str| list.split(',').any(|it| it == "all" || daemons.contains(&it));
+    for guard in GUARDS.iter() {
         let Some(file) = files.iter().find(|it| it.is_set(guard.key)) else { continue };
-        if guard.daemons.split(',').any(|it| it == "all" || daemons.contains(&it))
+        if concerns(guard.daemons)
             && file.get(guard.key)?.is_some_and(|value| guard.restricts(&value))
             && !guard.is_needless(&files)?
         {
             let (key, advice, is_for_oms) = (guard.key, guard.advice, guard.is_for_oms());
             found.push(UnenforcedSetting {
-                position,
+                position: guard.position,
                 key,
                 is_for_oms,
+                prevents_start: concerns(guard.stops),
                 place: file.place(key),
                 advice,
             });
@@ -164,7 +179,7 @@ pub(crate) fn problems(
         add(&it.unenforced, &|| format!("{} gateway {}", it.kind, it.address));
     }
     let problem = |(position, subjects): (u32, Vec<String>)| {
-        let guard = GUARDS.get(position as usize);
+        let guard = GUARDS.iter().find(|guard| guard.position == position);
         let mut reported =
             members.ozone_managers.iter().filter_map(|it| it.findings.unenforced.as_ref());
         if guard.is_some_and(Guard::is_for_oms) && reported.all(|it| it.contains(&position)) {
@@ -227,6 +242,20 @@ mod tests {
     }
 
     #[test]
+    fn a_guard_that_keeps_somebody_out_prevents_the_start_and_a_limit_does_not() {
+        let stops = |daemon: &str, key: &str, value: &str| {
+            let mut conf = Configuration::default();
+            conf.set(key, value);
+            record(&mut conf, &[daemon]).unwrap()[0].prevents_start
+        };
+        assert!(stops("httpfs", "dfs.http.policy", "HTTPS_ONLY"));
+        assert!(stops("hdfs", "dfs.namenode.inode.attributes.provider.class", "Ranger"));
+        assert!(!stops("om", "dfs.namenode.inode.attributes.provider.class", "Ranger"));
+        assert!(!stops("hdfs", "dfs.namenode.fs-limits.max-xattr-size", "1"));
+        assert!(GUARDS.is_sorted_by(|one, next| one.position < next.position));
+    }
+
+    #[test]
     fn an_excluded_cipher_suite_counts_only_if_it_could_be_used() {
         let key = "ssl.server.exclude.cipher.list";
         assert_eq!(found(&["s3g"], &[(key, "TLS_ECDHE_RSA_WITH_RC4_128_SHA")]), [""; 0]);
@@ -242,7 +271,9 @@ mod tests {
         let rows: Vec<_> = manual.lines().filter(|it| it.starts_with("| `")).collect();
         assert_eq!(rows.len(), GUARDS.len());
         for (row, guard) in rows.into_iter().zip(GUARDS.iter()) {
-            let start = format!("| `{}` | {} |", guard.key, guard.daemons.replace(',', ", "));
+            let stops = if guard.stops.is_empty() { "none" } else { guard.stops };
+            let start =
+                format!("| `{}` | {} | {stops} |", guard.key, guard.daemons).replace(',', ", ");
             assert!(row.starts_with(&start) && row.contains(&guard.advice[1..]), "{guard:?}");
         }
     }

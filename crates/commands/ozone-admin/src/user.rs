@@ -33,12 +33,15 @@ pub enum UserCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Create a user's access key, and print its secret once
+    /// Create a user with an access key, and print its secret once
     Add {
         #[command(flatten)]
         service: Service,
         /// Name of the user, which is the access key
         user: String,
+        /// Give the user what the name already has: an administrator's role, or the data and grants of a former user
+        #[arg(long)]
+        inherit: bool,
         /// Print `export` lines, for eval $(ozone admin user add -e …)
         #[arg(short)]
         export: bool,
@@ -53,7 +56,7 @@ pub enum UserCommand {
         #[arg(short)]
         export: bool,
     },
-    /// Disable all access keys, sessions and presigned URLs of a user, until the user is enabled again
+    /// Lock a user out of every interface, until the user is enabled again
     Disable {
         #[command(flatten)]
         service: Service,
@@ -77,7 +80,7 @@ pub enum UserCommand {
         #[arg(long, value_name = "ISSUER")]
         provider: Option<String>,
     },
-    /// Remove a user with their access keys and policies; buckets and objects are kept
+    /// Remove a user with their access keys and policies, and lock the name out; buckets and objects are kept
     Remove {
         #[command(flatten)]
         service: Service,
@@ -122,17 +125,11 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
                 Ok(Identities(&client).change(Action::EndSessions(person)).await?)
             })
         }
-        UserCommand::Add { user, export, .. } => {
+        UserCommand::Add { user, inherit, export, .. } => {
             om_proto::identity::check_user_name(&user).map_err(Failure::usage)?;
             warn_if_unverified(session, &address)?;
-            let secret = session.block_on(async { Ok(client.get_s3_secret(&user).await?) })?;
-            // The user has been created, so the command succeeds even if the caller is denied this query.
-            let is_administrator = session.block_on(async {
-                Ok(client.for_access_id(&user).guards().await.is_ok_and(|it| it.is_administrator))
-            })?;
-            if is_administrator {
-                stderr_line!("Warning: {user} has the name of an administrator, and so is one");
-            }
+            let secret = session
+                .block_on(async { Ok(Identities(&client).add_user(&user, inherit).await?) })?;
             s3_secret::show(session, &secret, export)
         }
         UserCommand::Renew { user, export, .. } => {
@@ -164,14 +161,11 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
                 Ok((owned.unwrap_or_default(), naming.unwrap_or_default()))
             })?;
             if !owned.is_empty() {
-                stderr_line!(
-                    "Warning: these buckets still belong to {user}, and so would to a new user of that name: {}",
-                    owned.join(", ")
-                );
+                stderr_line!("Warning: these buckets still belong to {user}: {}", owned.join(", "));
             }
             if !buckets.is_empty() {
                 stderr_line!(
-                    "Warning: the policies of these buckets still name {user}, and would apply to a new user of that name: {}",
+                    "Warning: the policies of these buckets still name {user}: {}",
                     buckets.join(", ")
                 );
             }

@@ -119,13 +119,11 @@ impl Command for Chmod {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         let (Some(status), Some(mode)) = (&item.status, &self.mode) else { return Ok(()) };
-        let new = mode.apply(status.mode, status.is_directory);
-        if new == status.mode {
-            return Ok(());
-        }
-        item.system.set_mode(&item.path, new).map_err(|error| {
-            CommandError::Message(format!("changing permissions of '{}': {error}", item.text))
-        })
+        item.system.change_mode(&item.path, |old| mode.apply(old, status.is_directory)).map_err(
+            |error| {
+                CommandError::Message(format!("changing permissions of '{}': {error}", item.text))
+            },
+        )
     }
 
     fn is_recursive(&self) -> bool {

@@ -323,7 +323,24 @@ impl System {
     pub fn set_mode(&self, path: &FsPath, mode: u16) -> Result<(), FsError> {
         match &self.kind {
             Kind::Local => local::set_mode(&path.path, mode),
-            Kind::Ozone { fs, runtime } => runtime.block_on(fs.set_mode(&path.path, mode)),
+            Kind::Ozone { fs, runtime } => runtime.block_on(
+                fs.change_if_enforced(&path.path, om_proto::inode::Action::SetMode(mode.into())),
+            ),
+        }
+    }
+
+    /// Serves `-chmod`, which also restricts in a bucket that shows no modes.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub fn change_mode(
+        &self,
+        path: &FsPath,
+        change: impl FnOnce(u16) -> u16,
+    ) -> Result<(), FsError> {
+        match &self.kind {
+            Kind::Local => local::set_mode(&path.path, change(self.status(path)?.mode)),
+            Kind::Ozone { fs, runtime } => runtime.block_on(fs.change_mode(&path.path, change)),
         }
     }
 

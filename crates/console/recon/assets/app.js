@@ -50,6 +50,8 @@ let isWaiting = false;
 let isUnauthorized = false;
 /** @type {string | undefined} */
 let shownPlace;
+/** @type {string | null} */
+let shownUser = null;
 
 /** @type {(title: string, message: string) => Page} */
 function failurePage(title, message) {
@@ -128,11 +130,20 @@ async function load(section, id, query) {
   return { page, status, cluster };
 }
 
+/** Clears what the next visitor must not get: a new secret, and transfers that could be retried with other rights. */
+async function forgetUser() {
+  update(element("#activity"), null);
+  main.replaceChildren();
+  await endTransfers();
+}
+
 async function refresh() {
   clearTimeout(timer);
   const own = ++turn;
   // Without a response, the page itself reports why.
   await identify(own === 1 || me.user !== null).catch(() => {});
+  if (me.user !== shownUser && shownUser !== null) await forgetUser();
+  shownUser = me.user;
   land();
   const [path = "", search] = location.hash.replace(/^#\/?/, "").split("?");
   const [section = "", id = ""] = path.split("/");
@@ -173,10 +184,7 @@ main.addEventListener("submit", async (event) => {
   }
 });
 element("#logout").addEventListener("click", async () => {
-  // It may show a new secret.
-  update(element("#activity"), null);
-  main.replaceChildren();
-  await endTransfers();
+  await forgetUser();
   history.replaceState(null, "", location.pathname);
   await attempt("You are logged out here, but not at the provider", logOut);
   await refresh();

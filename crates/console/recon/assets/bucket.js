@@ -4,6 +4,7 @@ import { managedVolume, usageOf } from "./buckets.js";
 import { confirmed } from "./dialog.js";
 import { html } from "./dom.js";
 import { bytes, counted, date, number } from "./format.js";
+import { otherGrants } from "./holders.js";
 import { me } from "./me.js";
 import { accessForm, grantees, onlyReads, policyOf, statementsOf } from "./policies.js";
 import { children, decoded, escaped, field, json, request, unlessUnset, xml } from "./s3.js";
@@ -134,8 +135,8 @@ function placesOf(statements) {
   return [...new Set(resources.filter((it) => it.includes("/")))];
 }
 
-/** @type {(bucket: string, text: string | undefined) => Content} */
-function access(bucket, text) {
+/** @type {(bucket: string, text: string | undefined) => Promise<Content>} */
+async function access(bucket, text) {
   const statements = statementsOf(text);
   const everybody = statements.filter((it) => grantees(it).includes("*"));
   const users = [...new Set(statements.flatMap(grantees))].filter((it) => it !== "*");
@@ -181,6 +182,7 @@ function access(bucket, text) {
     toggle,
     html("p", { class: "line" }, state),
     rows.length > 0 && html("ul", { class: "rows below", "aria-label": "Users with access" }, rows),
+    await otherGrants(bucket).catch(failed("list the policies of users, groups and roles")),
     accessForm("grant", { bucket }, who, "Grant"),
   );
 }

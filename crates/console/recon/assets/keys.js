@@ -8,6 +8,8 @@ import { badge, button, card, empty, failed, form, heading, table } from "./widg
 
 const LIFETIMES = { Never: "", "In 1 day": "1d", "In 30 days": "30d", "In 90 days": "90d", "In 1 year": "365d" };
 const LEVELS = { "As the user, or by the policy below": "", "Read-only": "read-only", "Read and write": "read-write" };
+const LIMITED =
+  "A key that expires or has limited permissions opens only the data in this console. It cannot create or rotate keys, or open an administrator's pages. Keep one key without limits for that.";
 
 /** @type {(text: string, name: string, choices: Record<string, string>) => Element} */
 function choice(text, name, choices) {
@@ -66,6 +68,7 @@ function creation(call) {
       text("Only in folder", "folder", "All folders"),
     ),
     html("details", {}, html("summary", {}, "Policy"), policy),
+    html("p", { class: "muted" }, LIMITED),
     html("div", { class: "actions start" }, html("button", { class: "primary" }, "Create access key")),
   );
   element.classList.add("editor");

@@ -308,6 +308,7 @@ interface Identity extends Holder {
   name: string;
   groups: string[];
   isDisabled?: boolean;
+  isAdministrator?: boolean;
 }
 
 interface Scans {

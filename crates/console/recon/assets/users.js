@@ -25,6 +25,12 @@ const links = (kind, names) =>
       )
     : "–";
 
+/** @type {(user: Identity) => Content} */
+const marks = ({ isAdministrator, isDisabled }) => [
+  isAdministrator && [" ", badge("neutral", "Administrator")],
+  isDisabled && [" ", badge("warning", "Disabled")],
+];
+
 /** @type {(query: URLSearchParams) => Promise<Page>} */
 export async function usersPage(query) {
   /** @type {{users: Identity[], groups: Identity[], namedPolicies: NamedPolicy[], areVerified: boolean}} */
@@ -50,7 +56,7 @@ export async function usersPage(query) {
       title,
       content: [
         html("p", { class: "trail" }, html("a", { href: "#/users" }, "Users"), " / "),
-        heading(title, found?.isDisabled && badge("warning", "Disabled")),
+        heading(title, found && marks(found)),
         unverified,
         content,
       ],
@@ -60,7 +66,7 @@ export async function usersPage(query) {
   const userColumns = [
     {
       title: "User",
-      cell: (row) => [link("user", row.name), row.isDisabled && [" ", badge("warning", "Disabled")]],
+      cell: (row) => [link("user", row.name), marks(row)],
       order: (row) => row.name,
     },
     { title: "Groups", cell: (row) => links("group", row.groups) },

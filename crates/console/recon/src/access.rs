@@ -4,6 +4,7 @@
 //! after a CORS preflight, and the console permits none.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ozone_config::Configuration;
 use ozone_http::axum::extract::{Request, State};
@@ -12,8 +13,10 @@ use ozone_http::axum::http::{HeaderMap, Method, StatusCode};
 use ozone_http::axum::middleware::Next;
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::cross_site::TrustedHosts;
+use ozone_http::strangers::Stranger;
 use ozone_http::{Administrators, Guard, HttpSettings};
 use serde::Serialize;
+use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::login::{Holder, Login, Logins};
@@ -22,6 +25,7 @@ use crate::settings;
 
 /// The pages of every daemon that show its settings or change its log.
 const INSTRUMENTATION: [&str; 4] = ["/conf", "/jmx", "/logLevel", "/stacks"];
+const OPERATOR_PROOF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The subject of a group of calls, which decides who may make them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,7 +70,7 @@ pub struct Access {
     administrators: Administrators,
     s3_administrators: Administrators,
     hosts: Arc<TrustedHosts>,
-    /// Whether a cluster with S3 access control but without security shows its state to a visitor who has not logged in.
+    /// Whether a cluster with S3 access control but without security shows its state to a trusted visitor who has not logged in.
     admits_anonymous: bool,
 }
 
@@ -84,7 +88,7 @@ impl Access {
             administrators: settings::administrators(conf)?,
             s3_administrators: Administrators::of_s3(conf)?,
             hosts: Arc::clone(&http.hosts),
-            admits_anonymous: conf.boolean("ozonide.recon.anonymous.enabled", true)?,
+            admits_anonymous: conf.boolean("ozonide.recon.anonymous.enabled", false)?,
         })
     }
 
@@ -96,7 +100,8 @@ impl Access {
     ) -> Result<(Visitor, HeaderMap), Box<Response>> {
         let rejected = |failure: Failure| Box::new(failure.into_response());
         let login = self.logins.get(&request.headers);
-        if Box::pin(self.is_open(scope, login.is_some())).await.map_err(rejected)? {
+        let is_trusted = request.extensions.get::<Stranger>().is_none();
+        if is_trusted && Box::pin(self.is_open(scope, login.is_some())).await.map_err(rejected)? {
             return Ok((Visitor(None), HeaderMap::new()));
         }
         let (visitor, added) = match (&self.guard, login) {
@@ -132,10 +137,11 @@ impl Access {
         let guards = &self.cluster.guards;
         Ok(match scope {
             _ if self.guard.is_some() => false,
-            Scope::Cluster if self.admits_anonymous => {
-                !has_login || !guards.presumes_access_control().await
+            // A trusted visitor could ask the daemons too, so a guess will do while no Ozone Manager responds.
+            Scope::Cluster => {
+                self.admits_anonymous && !has_login || !guards.presumes_access_control().await
             }
-            Scope::Cluster | Scope::Instrumentation => !guards.may_have_access_control().await,
+            Scope::Instrumentation => !guards.may_have_access_control().await,
             _ => !guards.has_access_control().await?,
         })
     }
@@ -145,9 +151,9 @@ impl Access {
         scope: Scope,
         user: &ozone_http::Visitor,
     ) -> Result<Visitor, Failure> {
-        if matches!(scope, Scope::Cluster | Scope::Catalog)
-            && !self.administrators.is_read_only_admin(&user.name).await
-        {
+        if !matches!(scope, Scope::Cluster | Scope::Catalog) {
+            self.cluster.manager.check_key_file(user).await?;
+        } else if !self.administrators.is_read_only_admin(&user.name).await {
             return Err(for_administrators(&user.name));
         }
         Ok(Visitor(Some(user.principal.clone())))
@@ -158,15 +164,19 @@ impl Access {
         if !self.pages_of(Some(login)).await.cluster {
             return Err(for_administrators(login.name()));
         }
-        // Verifying the credential again needs the Ozone Manager, so it is skipped for pages that are open to anonymous visitors.
-        match login {
-            _ if self.admits_anonymous => {}
-            Login::Key(credentials, holder, _) => {
-                self.logins.prove_key(request, credentials, holder).await?;
+        let proof = async {
+            match login {
+                Login::Key(credentials, holder, _) => {
+                    self.logins.prove_key(request, credentials, holder).await.map(drop)
+                }
+                _ => self.admit_login(Scope::Cluster, request, login).await.map(drop),
             }
-            _ => return self.admit_login(Scope::Cluster, request, login).await,
+        };
+        // Verifying the credential again needs the Ozone Manager, whose outage the operator may be examining.
+        match timeout(OPERATOR_PROOF_TIMEOUT, proof).await {
+            Ok(Err(failure)) if failure.0.is_client_error() => Err(failure),
+            _ => Ok(Visitor(None)),
         }
-        Ok(Visitor(None))
     }
 
     async fn admit_login(
@@ -256,7 +266,7 @@ fn for_administrators(user: &str) -> Failure {
     Failure(StatusCode::FORBIDDEN, message)
 }
 
-/// The middleware against DNS rebinding, on any interface. A secure cluster needs none, because a foreign site has no credentials.
+/// The middleware in front of all calls of a cluster without security. It stops DNS rebinding, and strangers unless they can log in.
 pub async fn check_host(
     State(access): State<Arc<Access>>,
     request: Request,
@@ -267,6 +277,11 @@ pub async fn check_host(
             .hosts
             .check_host(request.headers())
             .map_err(|text| Failure(StatusCode::FORBIDDEN, text))?;
+        if let Some(stranger) = request.extensions().get::<Stranger>().copied()
+            && !access.cluster.guards.presumes_access_control().await
+        {
+            return Err(Failure(StatusCode::FORBIDDEN, stranger.denial()));
+        }
     }
     Ok(next.run(request).await)
 }

@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = embedded![
     "files.css",
     "folder.js",
     "format.js",
+    "holders.js",
     "icon.svg",
     "index.html",
     "keys.js",

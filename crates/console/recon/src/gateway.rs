@@ -1,11 +1,13 @@
 //! Signed requests to the S3 gateway, and presigned URLs.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use chrono::{DateTime, Utc};
 use hdds_client::addresses::HostPort;
 use ozone_config::Configuration;
+use ozone_gateway::relay;
 use ozone_http::axum::body::Body;
 use ozone_http::axum::http::{HeaderMap, Method, Request, Uri, header};
 use ozone_http::axum::response::Response;
@@ -15,6 +17,7 @@ use s3_signature::SigningKey;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
+use crate::cluster::Cluster;
 use crate::reply::Failure;
 
 const PUBLIC_URL: &str = "ozonide.recon.s3.public.url";
@@ -108,6 +111,15 @@ pub struct Gateway {
     /// The origin at which users reach the gateway, which may be a proxy.
     public: Origin,
     client: HttpClient<Body>,
+    visit: Option<Visit>,
+}
+
+/// For whom the console sends its requests.
+#[derive(Clone)]
+pub struct Visit {
+    pub address: IpAddr,
+    pub is_stranger: bool,
+    pub cluster: Arc<Cluster>,
 }
 
 impl Gateway {
@@ -119,7 +131,11 @@ impl Gateway {
         let own = Origin::new(has_tls, &configured_address(conf, keys, own_host)?.to_string());
         let public = conf.get(PUBLIC_URL)?.map(|url| Origin::parse(&url)).transpose()?;
         let public = public.unwrap_or_else(|| own.clone());
-        Ok(Self { own, public, client: http_client(conf, has_tls)? })
+        Ok(Self { own, public, client: http_client(conf, has_tls)?, visit: None })
+    }
+
+    pub fn during(&self, visit: Option<Visit>) -> Self {
+        Self { visit, ..self.clone() }
     }
 
     pub fn public_url(&self) -> String {
@@ -160,7 +176,14 @@ impl Gateway {
         .await
     }
 
-    async fn exchange(&self, request: Request<Body>) -> anyhow::Result<Response> {
+    async fn exchange(&self, mut request: Request<Body>) -> anyhow::Result<Response> {
+        if let Some(Visit { address, is_stranger, cluster }) = &self.visit {
+            let key = cluster.guards.relay_key().await;
+            let signature =
+                request.headers().get(header::AUTHORIZATION).map_or(&[][..], |it| it.as_bytes());
+            let visitor = relay::header(&key, *address, *is_stranger, signature);
+            request.headers_mut().insert(relay::HEADER, visitor.parse()?);
+        }
         let (Origin { scheme, authority }, response) =
             (&self.own, self.client.request(request).await);
         let failed = || format!("request to the S3 gateway at {scheme}://{authority} failed");

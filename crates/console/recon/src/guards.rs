@@ -53,6 +53,21 @@ impl Guards {
         self.last.load(Ordering::Relaxed)
     }
 
+    /// The key that proves a visitor's address to the gateway; empty if no Ozone Manager has told it.
+    pub async fn relay_key(&self) -> Vec<u8> {
+        let Some(watch) = &self.watch else { return Vec::new() };
+        drop(timeout(OM_TIMEOUT, watch.current()).await);
+        watch.relay_key()
+    }
+
+    /// See [`GuardWatch::excuse`].
+    pub async fn excuse(&self, audience: std::io::Result<()>) -> std::io::Result<()> {
+        match &self.watch {
+            Some(watch) => watch.excuse(audience).await,
+            None => audience,
+        }
+    }
+
     pub async fn is_single_account(&self) -> Result<bool, Failure> {
         match &self.watch {
             Some(watch) => Ok(ask(watch.current()).await?.single_account),

@@ -90,7 +90,7 @@ impl Console {
     /// Opens port 9888. The cluster need not be running.
     ///
     /// # Errors
-    /// A setting is wrong, the port is taken, or the cluster is secure and the port would not authenticate.
+    /// A setting is wrong, the port is taken, or it would serve the network without authentication.
     pub async fn start(conf: &Configuration, sampling: Sampling) -> anyhow::Result<Self> {
         let host = ozone_daemon::host_name();
         let http = settings::http(conf)?;
@@ -126,6 +126,9 @@ impl Console {
                     .layer(from_fn_with_state(access, access::check_instrumentation)),
             );
         let ports = Ports::open(&http).await.context("failed to open the port of the console")?;
+        if http.guard.is_none() {
+            cluster.guards.excuse(ports.check_audience()).await?;
+        }
         let report_port = match ports.plain_address().or(ports.secure_address()) {
             Some(address) => report_port::open(conf, address.ip()).await,
             None => None,

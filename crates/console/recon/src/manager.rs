@@ -84,6 +84,12 @@ impl Manager {
         })
     }
 
+    /// Rejects a visitor whose key file is revoked. The Ozone Manager sees only the console's own login.
+    pub async fn check_key_file(&self, user: &ozone_http::Visitor) -> Result<(), Failure> {
+        let Some(issued) = user.key_issued_ms else { return Ok(()) };
+        ask(self.of(&Visitor(Some(user.principal.clone())))?.check_key_file(issued)).await
+    }
+
     /// Whether an access key of `user` is valid with this secret now.
     pub async fn key_status(&self, login: &Credentials, user: &str) -> Result<KeyStatus, Failure> {
         const TEXT: &str = "console login";

@@ -48,7 +48,8 @@ async fn relay(State(logins): State<Arc<Logins>>, request: Request) -> Reply {
     {
         return Err(Failure::bad_request("the console does not relay requests to IAM and STS"));
     }
-    let response = relay::forward(logins.gateway(&request), &credentials, &request, &target, body);
+    let gateway = logins.gateway(&request);
+    let response = relay::forward(&gateway, &credentials, &request, &target, body);
     let (head, mut body) = response.await?.into_parts();
     if [StatusCode::FORBIDDEN, StatusCode::BAD_REQUEST].contains(&head.status) {
         let error = to_bytes(body, ERROR_BYTES_MAX).await;

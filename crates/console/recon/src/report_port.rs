@@ -12,7 +12,8 @@ use ozone_config::Configuration;
 /// Opens the port on the console's `ip`, if the configuration names a Recon.
 pub(crate) async fn open(conf: &Configuration, ip: IpAddr) -> Option<RpcServer> {
     let address = SocketAddr::new(ip, recon_address_for_datanodes(conf).ok()??.port);
-    let settings = ServerSettings { io_threads: 1, ..ServerSettings::default() };
+    let audience = ozone_http::Audience::anybody();
+    let settings = ServerSettings { io_threads: 1, audience, ..ServerSettings::default() };
     // A failure is only logged, because a Java Recon beside the console may have the port.
     let opened = RpcServer::start(address, settings, Vec::new()).await;
     opened

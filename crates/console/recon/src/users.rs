@@ -98,6 +98,7 @@ async fn list(
     });
     let mut records: BTreeMap<_, _> =
         records.await?.into_iter().map(|it| (it.name.clone(), it)).collect();
+    let users = ask(client.all_s3_identities(false)).await?;
     let of_user = |user: Identity| {
         let record = records.remove(&user.name).unwrap_or_default();
         json!({
@@ -106,6 +107,7 @@ async fn list(
             "groups": user.groups,
             "attachedPolicies": record.attached_policies,
             "isDisabled": record.is_disabled,
+            "isAdministrator": record.is_administrator,
         })
     };
     let of_group = |group: &Group| {
@@ -114,8 +116,7 @@ async fn list(
         json!({ "name": group.name, "policies": policies, "groups": [], "attachedPolicies": group.attached_policies })
     };
     let of_policy = |policy: &NamedPolicy| json!({ "name": policy.name, "document": s3_policy::document(policy.document()) });
-    let users: Value =
-        ask(client.all_s3_identities(false)).await?.into_iter().map(of_user).collect();
+    let users: Value = users.into_iter().map(of_user).collect();
     let groups: Value = ask(identities.groups()).await?.iter().map(of_group).collect();
     let named: Value = ask(identities.policies()).await?.iter().map(of_policy).collect();
     Ok(reply::json(&json!({
@@ -144,7 +145,9 @@ async fn apply(client: &OzoneClient, volume: &str, change: Change) -> Result<Val
     match change {
         Change::AddUser { user } => {
             om_proto::identity::check_user_name(&user).map_err(Failure::bad_request)?;
-            return Ok(json!({ "secret": client.get_s3_secret(&user).await?.secret }));
+            return Ok(
+                json!({ "secret": Identities(client).add_user(&user, false).await?.secret }),
+            );
         }
         Change::RenewSecret { user } => {
             return Ok(json!({ "secret": Identities(client).renew_secret(&user).await?.secret }));

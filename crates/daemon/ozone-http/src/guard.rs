@@ -63,6 +63,8 @@ pub struct Visitor {
     pub principal: String,
     /// The end of the Kerberos ticket that came with the request, in milliseconds since 1970.
     pub expires_ms: Option<u64>,
+    /// When the user's key file was issued, if that is their credential. The OM knows whether it is revoked.
+    pub key_issued_ms: Option<u64>,
 }
 
 impl Guard {
@@ -160,7 +162,8 @@ impl Guard {
             self.signer.read(cookie.trim().strip_prefix(COOKIE)?.strip_prefix('=')?, now)
         });
         if let Some((name, principal)) = cookies.next() {
-            return Ok((Visitor { name, principal, expires_ms: None }, HeaderMap::new()));
+            let visitor = Visitor { name, principal, expires_ms: None, key_issued_ms: None };
+            return Ok((visitor, HeaderMap::new()));
         }
         let token = headers.get(header::AUTHORIZATION).and_then(|text| text.to_str().ok());
         let token = token.and_then(|text| text.strip_prefix("Negotiate "));
@@ -198,7 +201,7 @@ impl Guard {
         if let Some(Ok(answer)) = answer.map(|answer| format!("Negotiate {answer}").parse()) {
             response_headers.insert(header::WWW_AUTHENTICATE, answer);
         }
-        Ok((Visitor { name, principal, expires_ms }, response_headers))
+        Ok((Visitor { name, principal, expires_ms, key_issued_ms: None }, response_headers))
     }
 
     /// Authenticates a request by its short-lived `Authorization` header, derived from a shared
@@ -212,15 +215,17 @@ impl Guard {
         let header = headers.get(header::AUTHORIZATION).and_then(|text| text.to_str().ok());
         let page = uri.path_and_query().map_or("", |it| it.as_str());
         let principal = header.and_then(|header| keys.sender(header, page));
-        let found = principal.and_then(|name| Some((self.names.short(&name).ok()?, name)));
-        let Some((name, principal)) = found else {
+        let found =
+            principal.and_then(|(name, date)| Some((self.names.short(&name).ok()?, name, date)));
+        let Some((name, principal, issued)) = found else {
             let response_headers = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))];
             let text = "authentication required: send the header that `ozone keys header` prints\n";
             return Err(Box::new(
                 (StatusCode::UNAUTHORIZED, response_headers, text).into_response(),
             ));
         };
-        Ok((Visitor { name, principal, expires_ms: None }, HeaderMap::new()))
+        let visitor = Visitor { name, principal, expires_ms: None, key_issued_ms: Some(issued) };
+        Ok((visitor, HeaderMap::new()))
     }
 
     fn is_for_admins(&self, path: &str) -> bool {

@@ -30,6 +30,7 @@ pub mod rivals;
 mod server;
 mod settings;
 mod stacks;
+pub mod strangers;
 pub mod suspension;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ pub use hadoop_groups::Administrators;
 pub use https::{Https, Policy};
 use ozone_config::Configuration;
 use ozone_metrics::Registry;
+pub use ozone_transport::Audience;
 pub use server::{HttpServer, Limits, OverTls, Ports, Remote};
 pub use settings::{AuthKeys, BindAddress, HttpKeys, HttpSettings};
 
@@ -98,12 +100,12 @@ impl Daemon {
             Some(guard) => {
                 pages.layer(axum::middleware::from_fn_with_state(guard.clone(), guard::check))
             }
-            None => pages,
+            None => strangers::reject(pages),
         };
         // With a Prometheus bearer token, `/prom` needs no other authentication.
-        let pages = match settings.prometheus_token {
-            Some(_) => guarded(pages).merge(metrics),
-            None => guarded(pages.merge(metrics)),
+        let pages = match (&settings.guard, &settings.prometheus_token) {
+            (Some(_), None) => guarded(pages.merge(metrics)),
+            _ => guarded(pages).merge(metrics),
         };
         let pages = settings.reject_other_sites(pages).merge(health::routes(self.readiness));
         pages.layer(axum::middleware::map_response(page::common_headers))

@@ -14,7 +14,7 @@ use hyper_util::service::TowerToHyperService;
 use ozone_config::{ConfigError, Configuration};
 use ozone_daemon::stop::{self, Drain};
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::secured;
+use ozone_transport::{Audience, secured};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::https::Https;
+use crate::strangers::Stranger;
 use crate::{Daemon, HttpSettings};
 
 /// Pause after a failed accept (out of file descriptors, mostly).
@@ -66,6 +67,9 @@ const FOR_OPERATORS: Limits = Limits {
 pub struct Ports {
     plain: Option<TcpListener>,
     secure: Option<Secure>,
+    /// Who is no [`Stranger`].
+    audience: Audience,
+    has_guard: bool,
 }
 
 struct Secure {
@@ -80,7 +84,8 @@ impl Ports {
     /// # Errors
     /// A port is in use, or the host does not resolve.
     pub async fn open(settings: &HttpSettings) -> anyhow::Result<Self> {
-        let mut ports = Self::default();
+        let (audience, has_guard) = (settings.audience.clone(), settings.guard.is_some());
+        let mut ports = Self { audience, has_guard, ..Self::default() };
         if let Some(bind_address) = &settings.plain {
             ports.plain = Some(bind_address.listen().await?);
         }
@@ -89,6 +94,26 @@ impl Ports {
             ports.secure = Some(Secure { listener, tls: https.server()?, https });
         }
         Ok(ports)
+    }
+
+    /// Checks that ports without authentication may open: see [`Audience::check`].
+    ///
+    /// # Errors
+    /// They would reject every other machine.
+    pub fn check_audience(&self) -> std::io::Result<()> {
+        let mut addresses = self.plain_address().into_iter().chain(self.secure_address());
+        addresses.try_for_each(|address| self.audience.check(address))
+    }
+
+    /// For ports that other machines need for more than probes and metrics.
+    ///
+    /// # Errors
+    /// They have no guard, and would reject every other machine.
+    pub fn for_peers(self) -> std::io::Result<Self> {
+        if !self.has_guard {
+            self.check_audience()?;
+        }
+        Ok(self)
     }
 
     /// Returns the bound HTTP address, if HTTP is enabled.
@@ -141,12 +166,14 @@ impl HttpServer {
         Self::serve_router(ports, daemon.router(settings, own).merge(open), FOR_OPERATORS)
     }
 
-    /// Serves only `router`, without the common operator endpoints.
+    /// Serves only `router`, without the common operator endpoints. It must authenticate or reject a [`Stranger`].
     pub fn serve_router(ports: Ports, router: Router, limits: Limits) -> Self {
         let (stop, connections) = (CancellationToken::new(), TaskTracker::new());
         let (address, secure_address) = (ports.plain_address(), ports.secure_address());
         let slots = Arc::new(Semaphore::new(limits.connections));
-        let state = ServerState { router, limits, slots, stop: stop.clone(), connections };
+        let audience = ports.audience;
+        let state =
+            ServerState { router, limits, slots, audience, stop: stop.clone(), connections };
         if let Some(listener) = ports.plain {
             state.connections.spawn(state.clone().accept(listener, None));
         }
@@ -205,13 +232,14 @@ struct ServerState {
     router: Router,
     limits: Limits,
     slots: Arc<Semaphore>,
+    audience: Audience,
     stop: CancellationToken,
     connections: TaskTracker,
 }
 
 impl ServerState {
     async fn accept(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) {
-        let mut listener = ozone_transport::Listener::new(listener);
+        let mut listener = ozone_transport::Listener::unchecked(listener);
         loop {
             let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await else { return };
             let accepted = tokio::select! {
@@ -222,7 +250,10 @@ impl ServerState {
                 Ok((stream, remote)) => {
                     let _ = stream.set_nodelay(true);
                     let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNREAD_MAX));
-                    let (this, tls) = (self.clone(), tls.clone());
+                    let (mut this, tls) = (self.clone(), tls.clone());
+                    if !self.audience.admits(&stream, remote.ip()) {
+                        this.router = this.router.layer(Extension(Stranger(remote.ip())));
+                    }
                     let remote = Remote(remote.ip().to_canonical());
                     self.connections.spawn(async move {
                         match tls {

@@ -7,6 +7,7 @@ use anyhow::Context;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use ozone_config::{Configuration, default_of};
+use ozone_transport::Audience;
 use parking_lot::RwLock;
 use tokio::net::{TcpListener, lookup_host};
 
@@ -61,6 +62,10 @@ pub struct HttpSettings {
     pub prometheus_token: Option<String>,
     /// Authenticates requests in a secure cluster.
     pub guard: Option<Arc<Guard>>,
+    /// Who may use the pages for which there is no guard.
+    pub audience: Audience,
+    /// `ozone.security.enabled`.
+    pub is_secure: bool,
     /// The host names under which browsers may use the ports.
     pub hosts: Arc<TrustedHosts>,
     /// Whether the HTTP port, or else the HTTPS port, listens only on loopback.
@@ -80,7 +85,7 @@ pub struct BindAddress {
 
 impl HttpSettings {
     /// Reads the settings as `BaseHttpServer` does. The address may name a load balancer, so the
-    /// server binds all interfaces unless a bind host is set. If HTTPS is requested without a key,
+    /// server binds all interfaces unless a bind host is set or the address is loopback. If HTTPS is requested without a key,
     /// it stays closed and HTTP does not replace it.
     ///
     /// # Errors
@@ -120,6 +125,8 @@ impl HttpSettings {
             prometheus: conf.boolean("hdds.prometheus.endpoint.enabled", true)?,
             prometheus_token: conf.get(token_key)?,
             guard,
+            audience: Audience::trusted(conf.trusted_networks()?),
+            is_secure: conf.boolean("ozone.security.enabled", false)?,
             reconfigured: Arc::default(),
         })
     }
@@ -181,7 +188,7 @@ fn bind_address(
         Some(bind) => bind,
         // If the bind host is set but blank, Java uses the host of the address.
         None if conf.is_set(bind_key) && !host.is_empty() => host.to_owned(),
-        None => "0.0.0.0".to_owned(),
+        None => ozone_transport::default_bind_host(host).to_owned(),
     };
     Ok(BindAddress { address: format!("{host}:{port}"), key: key.to_owned() })
 }
@@ -212,6 +219,8 @@ mod tests {
         assert_eq!(read(&conf).as_deref(), Some("0.0.0.0:0"));
         conf.set("ozone.om.http-address", "om.example:1234");
         assert_eq!(read(&conf).as_deref(), Some("0.0.0.0:1234"));
+        conf.set("ozone.om.http-address", "localhost:1234");
+        assert_eq!(read(&conf).as_deref(), Some("localhost:1234"));
         conf.set("ozone.om.http-bind-host", "127.0.0.1");
         assert_eq!(read(&conf).as_deref(), Some("127.0.0.1:1234"));
         conf.set("ozone.om.http.enabled", "false");

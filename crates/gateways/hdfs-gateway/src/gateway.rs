@@ -105,7 +105,8 @@ impl HdfsGateway {
             let sasl = transfer::Sasl::read(conf, security.is_some(), address.port())?;
             ozone_transport::follow_host(&settings.data_address, address.ip());
             let address = BoundAddress::new(address);
-            let data = Listener::new(data).publishing(address.clone());
+            let audience = settings.http.audience.unless(security.is_some());
+            let data = Listener::new(data, audience)?.publishing(address.clone());
             let port = OwnPort::new(Arc::clone(&users), address, &settings, in_datanode);
             (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
         };

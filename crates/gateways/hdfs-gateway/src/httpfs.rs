@@ -53,10 +53,16 @@ impl HttpFs {
             access: settings.access,
             guard: settings.http.guard.clone(),
         };
-        let files = settings.http.reject_other_sites(webhdfs::routes(Arc::new(server)));
+        let mut files = settings.http.reject_other_sites(webhdfs::routes(Arc::new(server)));
+        if security.is_none() {
+            files = ozone_http::strangers::reject(files);
+        }
         let router = files.merge(daemon.router(&settings.http, Router::new()));
         let ports =
             Ports::open(&settings.http).await.context("failed to open the port of HttpFS")?;
+        if security.is_none() {
+            ports.check_audience()?;
+        }
         let address = ports.plain_address().or(ports.secure_address());
         let heartbeats = address.map(|address| Heartbeats::start(&om, Kind::HttpFs, address));
         Ok(Self {

@@ -90,11 +90,25 @@ fn with_port(address: String, port: u16) -> String {
 
 impl Hdfs {
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
+        let bind_host = |name: &str| {
+            let (own, hadoop) = (format!("ozonide.hdfs.{name}"), format!("dfs.namenode.{name}"));
+            if conf.is_set(&own) || !conf.is_set(&hadoop) { own } else { hadoop }
+        };
+        let rpc_host = conf.string("dfs.namenode.rpc-bind-host", "0.0.0.0")?;
+        // Other machines have no use for the data port of a gateway whose RPC port is on loopback.
+        let data_host = ozone_transport::default_bind_host(&rpc_host);
+        // The bind host narrows an address that names no interface.
+        let rpc_address = |key: &str, port| {
+            let address = with_port(conf.string(key, "0.0.0.0")?, port);
+            let narrowed =
+                address.strip_prefix("0.0.0.0:").map(|port| format!("{rpc_host}:{port}"));
+            anyhow::Ok(narrowed.unwrap_or(address))
+        };
         let keys = HttpKeys {
             address: "ozonide.hdfs.http-address".to_owned(),
-            bind_host: "ozonide.hdfs.http-bind-host".to_owned(),
+            bind_host: bind_host("http-bind-host"),
             https_address: "ozonide.hdfs.https-address".to_owned(),
-            https_bind_host: "ozonide.hdfs.https-bind-host".to_owned(),
+            https_bind_host: bind_host("https-bind-host"),
             enabled: "ozonide.hdfs.http.enabled",
             port: 19870,
             auth: Some(AuthKeys {
@@ -105,9 +119,9 @@ impl Hdfs {
             }),
         };
         Ok(Self {
-            address: with_port(conf.string(ADDRESS, "0.0.0.0")?, 8020),
-            data_address: with_port(conf.string(DATA_ADDRESS, "0.0.0.0")?, 9866),
-            datanode_rpc_address: with_port(conf.string(DATANODE_RPC_ADDRESS, "0.0.0.0")?, 9867),
+            address: rpc_address(ADDRESS, 8020)?,
+            data_address: with_port(conf.string(DATA_ADDRESS, data_host)?, 9866),
+            datanode_rpc_address: rpc_address(DATANODE_RPC_ADDRESS, 9867)?,
             advertised_host: conf
                 .get("ozonide.hdfs.advertised-host")?
                 .filter(|host| !host.is_empty()),

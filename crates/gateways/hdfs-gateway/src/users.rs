@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use ozone_client::OzoneClient;
-use ozone_client::fs::{OzoneFileSystem, TreePath};
+use ozone_client::fs::OzoneFileSystem;
 use ozone_config::Configuration;
 use quick_cache::sync::Cache;
 
@@ -15,7 +15,6 @@ use crate::security::Security;
 use crate::settings::View;
 use crate::tokens::Tokens;
 
-const PERMISSIONS: &str = "dfs.permissions.enabled";
 /// Each has a connection to the Ozone Manager. The connections to datanodes are shared.
 const USERS_CACHED_MAX: usize = 1024;
 
@@ -44,13 +43,12 @@ impl Users {
             known: Cache::new(USERS_CACHED_MAX),
             support: Arc::default(),
         };
-        users.check_root(conf.boolean(PERMISSIONS, false)?);
+        users.check_root();
         Ok(users)
     }
 
-    /// Logs a root that clients cannot use, or that lacks the permissions which the site expects. The gateway still runs, since the
-    /// bucket or the Ozone Manager may come later.
-    fn check_root(&self, expects_permissions: bool) {
+    /// Logs a root that clients cannot use. The gateway still runs, since the bucket or the Ozone Manager may come later.
+    fn check_root(&self) {
         let Some((volume, bucket)) = self.view.root.clone() else { return };
         let fs = OzoneFileSystem::with_client(
             self.client.clone(),
@@ -62,13 +60,6 @@ impl Users {
                 && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
             {
                 tracing::warn!(%error, "/{volume}/{bucket} (ozonide.hdfs.root) does not exist or is not a file system bucket");
-            } else if expects_permissions
-                && let Ok(Some(TreePath { is_enforced: false, .. })) =
-                    Box::pin(fs.tree_path("/", false)).await
-            {
-                tracing::warn!(
-                    "{PERMISSIONS} is not enforced: run `ozone sh bucket permissions enable /{volume}/{bucket}`"
-                );
             }
         });
     }

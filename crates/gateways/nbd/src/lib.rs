@@ -35,6 +35,7 @@ use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::{Bean, Daemon, HttpServer, Ports};
+use ozone_transport::Listener;
 use tokio::net::{TcpListener, TcpStream};
 
 pub use crate::negotiation::Duplex;
@@ -72,13 +73,7 @@ impl NbdServer {
         })?;
         let address = listener.local_addr()?;
         ozone_transport::follow_host(&settings.address, address.ip());
-        if tls.is_none() && !address.ip().is_loopback() {
-            tracing::warn!(
-                "NBD clients are not authenticated: any client that reaches port {} can read and write every disk; set {}",
-                address.port(),
-                settings::TLS_DIRECTORY
-            );
-        }
+        let listener = Listener::new(listener, settings.http.audience.unless(tls.is_some()))?;
         let client = OzoneClient::new(&conf, &OmAddress::default())?;
         let audit = AuditLog::open(&conf, "nbd", "NBDAudit", &host)?;
         let journals = journals::prepare(&settings.journal_directory, address)?;
@@ -134,8 +129,7 @@ fn prepare_socket(stream: &TcpStream) -> io::Result<HangupProbe> {
 }
 
 impl Service {
-    async fn accept(self: Arc<Self>, listener: TcpListener, connections_max: usize) {
-        let mut listener = ozone_transport::Listener::new(listener);
+    async fn accept(self: Arc<Self>, mut listener: Listener, connections_max: usize) {
         loop {
             match listener.accept().await {
                 Ok((_, address)) if self.metrics.connections.get() as usize >= connections_max => {

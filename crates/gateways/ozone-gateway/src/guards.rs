@@ -1,6 +1,7 @@
 //! Tracks the guards of S3 access, which the Ozone Managers store: whether access control and the single account are in force.
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use ozone_client::guards::{self, Change, Guards, Mode};
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::{ConfigError, Configuration};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Refresher;
@@ -23,6 +24,8 @@ const ADMINISTRATOR_LIFETIME: Duration = Duration::from_secs(10);
 /// The name under which the guards are refreshed.
 const ENTRY: &str = "guards";
 const ADMINISTRATORS_CACHED_MAX: usize = 10_000;
+/// How long a daemon waits at its start to learn that access control is on.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const STORE_UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -32,6 +35,7 @@ struct State {
     known: Option<(Guards, Instant, Duration)>,
     is_refreshing: bool,
     uses_ranger: bool,
+    relay_key: Vec<u8>,
     /// A change that the cluster should store, but has not stored yet.
     unstored: Option<Change>,
     administrators: HashMap<String, (Instant, bool)>,
@@ -95,6 +99,31 @@ impl GuardWatch {
         self.state().uses_ranger
     }
 
+    /// The key of the [`relay`](crate::relay) header, as of the last [`Self::current`].
+    pub fn relay_key(&self) -> Vec<u8> {
+        self.state().relay_key.clone()
+    }
+
+    /// Takes the result of checking a port's audience. Access control authenticates clients, so with it the port may open anyway.
+    ///
+    /// # Errors
+    /// The same, if no Ozone Manager confirms access control.
+    pub async fn excuse(&self, audience: io::Result<()>) -> io::Result<()> {
+        let is_on = async {
+            self.0.setting == Some(true)
+                || matches!(timeout(START_TIMEOUT, self.current()).await, Ok(Ok(mode)) if mode.access_control)
+        };
+        match audience {
+            Err(error) if !is_on.await => {
+                let message = format!(
+                    "{error}.\nFor this port, `ozone admin guard enable access-control` is enough too"
+                );
+                Err(io::Error::new(error.kind(), message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The mode as it was at most a second ago.
     ///
     /// # Errors
@@ -149,7 +178,7 @@ impl GuardWatch {
             return Ok(());
         }
         if found.guards.is_some() {
-            state.uses_ranger = found.uses_ranger;
+            (state.uses_ranger, state.relay_key) = (found.uses_ranger, found.relay_key.to_vec());
         }
         let (guards, kept) = match found.guards {
             // The leader runs a release without guards, so the known ones stay in force.

@@ -13,6 +13,7 @@ mod download;
 mod guards;
 mod heartbeats;
 mod refresher;
+pub mod relay;
 mod sizing;
 mod upload;
 

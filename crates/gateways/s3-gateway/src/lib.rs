@@ -10,7 +10,7 @@
 //!   checksums before the object becomes visible.
 //! * With access control, signatures are verified, and an access key stands for a user or a role
 //!   (`authn/signing_keys.rs`). Without it, as in Java Ozone without security, the access key is the
-//!   user's name.
+//!   user's name, and only the trusted networks are served.
 //! * All requests are authorized in one place (`authz/admission.rs`).
 //!
 //! Start reading at [`Gateway`], then `http/server.rs` and `service.rs`.
@@ -104,6 +104,9 @@ impl Gateway {
         client.om().stay_with_first_cluster();
         client.om().set_pipeline_timeout(http::errors::PIPELINE_TIMEOUT);
         let (guards, is_secure) = (GuardWatch::new(client.clone(), conf)?, settings.is_secure);
+        if !is_secure {
+            guards.excuse(ports.check_audience()).await?;
+        }
         let host = address.ip().to_string();
         let audit = AuditLog::open(conf, "s3g", "S3GAudit", &host)?;
         let metrics = Arc::new(Metrics::new());
@@ -122,9 +125,6 @@ impl Gateway {
         let (webhooks, om) = (Arc::clone(&service.webhooks), service.own_client().om().clone());
         let datanodes = service.own_client().datanodes().clone();
         let http_server = Arc::new(Server::new(service, audit)?);
-        if !address.ip().is_loopback() && !is_secure && guards.setting() != Some(true) {
-            tokio::spawn(warn_if_open(guards.clone(), address.port()));
-        }
         let server =
             HttpServer::serve_router(ports, http_server.router(), LIMITS.of_gateway(conf)?);
         let heartbeats =
@@ -176,13 +176,5 @@ impl Gateway {
         tokio::join!(self.heartbeats.stop(), self.server.shutdown());
         self.webhooks.shutdown().await;
         self.pages.shutdown().await;
-    }
-}
-
-async fn warn_if_open(guards: GuardWatch, port: u16) {
-    if guards.current().await.is_ok_and(|mode| !mode.access_control) {
-        tracing::warn!(
-            "S3 signatures are not checked: any client that reaches port {port} can act as any user; set ozonide.s3.access.control=true to require authentication"
-        );
     }
 }

@@ -101,9 +101,11 @@ impl Service {
     /// there is no caller. A change is one job: across a restore of the OM, it fails with a status
     /// that makes the S3 client repeat all of it.
     pub fn client<T>(&self, request: &S3Request<T>) -> S3Result<OzoneClient> {
-        let caller = RequestContext::of(&request.extensions).caller.as_ref();
-        let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
-        let client = Events::of(&request.extensions).observe(self.client_of(caller));
+        let context = RequestContext::of(&request.extensions);
+        let caller =
+            context.caller.as_ref().ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
+        let client = self.client_of(caller).for_client_at(context.client_address());
+        let client = Events::of(&request.extensions).observe(client);
         Ok(if request.method.is_safe() { client } else { client.for_job() })
     }
 }

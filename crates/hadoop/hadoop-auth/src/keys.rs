@@ -5,6 +5,7 @@
 //!  held by servers             held by alice                     never sent
 //! ```
 //! A key file has one line per key: a user name, or `*` for the cluster key, then `<id>:<Base64>`.
+//! The id of a user's key ends with `+` and the time when it was given, so that the OM can revoke it alone.
 //! The newest cluster key comes first; older ones are accepted as long as they are listed. A
 //! process authenticates with the key that was first when it started, until that is removed from its
 //! file. It also accepts keys added to its file since.
@@ -37,6 +38,10 @@ const PAGE_MARK: &str = "ozonide-page ";
 /// Precedes the time in the identifier of a header. Earlier releases read it as the sign of the number.
 const HEADER_SIGN: char = '+';
 const KEY_BYTES: usize = 32;
+/// Separates the id of the cluster key from the time at which a user's key was derived from it.
+const DATE_MARK: char = '+';
+/// The user whose key has no date, because a datanode without the cluster key must verify what the other daemons derive.
+const DATANODE: &str = "dn";
 /// How long an HTTP `Authorization` header is valid. This is also the allowed clock skew.
 const HEADER_LIFE: Duration = Duration::from_secs(300);
 
@@ -106,6 +111,22 @@ fn first(principal: &str) -> &str {
     principal.split(['/', '@']).next().unwrap_or_default()
 }
 
+/// The id of the cluster key in the id of a key, and the key's date if it has one.
+fn split_id(id: &str) -> (&str, Option<&str>) {
+    let dated = id.rsplit_once(DATE_MARK).filter(|(_, date)| date.parse::<u64>().is_ok());
+    dated.map_or((id, None), |(id, date)| (id, Some(date)))
+}
+
+/// When the key with this id was given to its user, in milliseconds since 1970; 0 if it has no date.
+fn issued_ms(id: &str) -> u64 {
+    split_id(id).1.and_then(|date| date.parse().ok()).unwrap_or(0)
+}
+
+/// When the key of an RPC login was given to its user, in milliseconds since 1970; 0 if it has no date.
+pub fn issued_ms_of(identifier: &[u8]) -> u64 {
+    Claim::parse(identifier, MARK).map_or(0, |claim| issued_ms(claim.key_id))
+}
+
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
@@ -123,6 +144,11 @@ impl Key {
 
     fn of(&self, name: &str) -> Self {
         Self { id: self.id.clone(), bytes: sign(&self.bytes, name.as_bytes()) }
+    }
+
+    /// The key of a user with a date. A name has no slash, so it equals no other key.
+    fn dated(&self, name: &str, date: &str) -> Self {
+        Self { id: format!("{}{DATE_MARK}{date}", self.id), ..self.of(&format!("{name}/{date}")) }
     }
 
     fn password(&self, identifier: &[u8], purpose: Purpose<'_>) -> Vec<u8> {
@@ -211,7 +237,11 @@ impl Keys {
     pub fn give(&self, name: &str) -> Option<String> {
         let is_name = !name.is_empty() && !name.contains(['/', '@', '*', '#']);
         let key = self.cluster.first().filter(|_| is_name && !name.contains(char::is_whitespace));
-        Some(key?.of(name).line(name))
+        let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        Some(
+            if name == DATANODE { key?.of(name) } else { key?.dated(name, &date.to_string()) }
+                .line(name),
+        )
     }
 
     /// Derives a secret for `purpose` from each cluster key. Returns them with the keys' ids, the newest first.
@@ -276,7 +306,9 @@ impl Keys {
     }
 
     fn derived_key(&self, claim: &Claim<'_>) -> Option<Key> {
-        Some(self.cluster_key(claim.key_id, Instant::now())?.of(first(claim.principal)))
+        let ((id, date), name) = (split_id(claim.key_id), first(claim.principal));
+        let cluster = self.cluster_key(id, Instant::now())?;
+        Some(date.map_or_else(|| cluster.of(name), |date| cluster.dated(name, date)))
     }
 
     /// Returns the cluster key with this id. An unknown id reloads the file, because the key may
@@ -309,10 +341,10 @@ impl Keys {
         self.prove_for(principal, Purpose::Page(page)).map(bearer)
     }
 
-    /// Verifies the header of a request for `page`, a path with its query. Returns its principal, or `None` if it is invalid or expired.
+    /// Verifies the header of a request for `page`, a path with its query. Returns its principal and the date of its key, or `None` if it is invalid or expired.
     ///
     /// Without the cluster key, only the users whose keys the file has can be verified.
-    pub fn sender(&self, header: &str, page: &str) -> Option<String> {
+    pub fn sender(&self, header: &str, page: &str) -> Option<(String, u64)> {
         let (identifier, given) = header.strip_prefix("Bearer ")?.split_once('.')?;
         let identifier = STANDARD_NO_PAD.decode(identifier).ok()?;
         let given = STANDARD_NO_PAD.decode(given).ok()?;
@@ -326,7 +358,7 @@ impl Keys {
         let password = key.password(&identifier, purpose);
         let is_right = bool::from(given.ct_eq(&password));
         let is_fresh = now().abs_diff(claim.time_seconds) <= HEADER_LIFE.as_secs();
-        (is_right && is_fresh).then(|| claim.principal.to_owned())
+        (is_right && is_fresh).then(|| (claim.principal.to_owned(), issued_ms(claim.key_id)))
     }
 }
 
@@ -381,7 +413,7 @@ mod tests {
     fn a_header_is_good_for_minutes_and_for_who_made_it() {
         let cluster = Keys::parse(&Keys::new_cluster()).unwrap();
         let header = cluster.header("om/host@KEYS").unwrap();
-        assert_eq!(cluster.sender(&header, "/").as_deref(), Some("om/host@KEYS"));
+        assert_eq!(cluster.sender(&header, "/").unwrap().0, "om/host@KEYS");
         for wrong in ["", "Bearer a.b", "Bearer .", &header[..header.len() - 4], &header[7..]] {
             assert_eq!(cluster.sender(wrong, "/"), None, "{wrong}");
         }
@@ -411,7 +443,10 @@ mod tests {
         let cluster = Keys::parse(&Keys::new_cluster()).unwrap();
         let datanode = Keys::parse(&cluster.give("dn").unwrap()).unwrap();
         let sender = |principal| datanode.sender(&cluster.header(principal).unwrap(), "/prom");
-        assert_eq!([sender("dn@KEYS"), sender("admin@KEYS")], [Some("dn@KEYS".to_owned()), None]);
+        assert_eq!(
+            [sender("dn@KEYS"), sender("admin@KEYS")],
+            [Some(("dn@KEYS".to_owned(), 0)), None]
+        );
     }
 
     #[test]

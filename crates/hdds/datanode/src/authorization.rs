@@ -61,15 +61,22 @@ pub fn token_for(kind: Type, request: &Request) -> Needed {
         | Type::ListContainer
         | Type::ListChunk
         | Type::CompactChunk
+        | Type::Echo
+        | Type::GetContainerChecksumInfo
         | Type::StreamWrite => Needed::Container(ContainerId(request.container_id.cast_unsigned())),
-        // As in Java Ozone: peers send a token of either kind, or an empty one where that kind is disabled.
-        Type::Echo | Type::GetContainerChecksumInfo => Needed::Any,
     }
 }
 
 /// Another token that a command accepts. A lease recovery by a user who may not read asks for the length of a block, and learns no
 /// more than `FinalizeBlock` tells it.
 pub fn other_token_for(request: &Request, needed: &Needed) -> Option<Needed> {
+    // A datanode of 0.6.0 reconciles with a token for block 0, which no client gets.
+    if let (Needed::Container(container), Type::GetContainerChecksumInfo) =
+        (needed, request.cmd_type())
+    {
+        let block = BlockId { container: *container, local: LocalId(0), bcsid: 0 };
+        return Some(Needed::Block(block, Access::Delete));
+    }
     let Needed::Block(block, _) = needed else { return None };
     let is_for_length = matches!(
         Type::try_from(request.cmd_type),

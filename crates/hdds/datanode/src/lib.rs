@@ -53,6 +53,7 @@ use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::tasks;
 use ozone_http::{HttpServer, Ports};
+use ozone_transport::Listener;
 use tokio::net::{TcpListener, lookup_host};
 
 pub use container_store::disk::release_memory_with;
@@ -61,7 +62,7 @@ use heartbeat::{Commands, Outbox};
 use identity::Identity;
 pub use local::Local;
 use node::Node;
-use security::Security;
+use security::{Audiences, Security};
 use settings::DatanodeSettings;
 
 /// The user name that the datanode sends in RPCs to SCM.
@@ -119,9 +120,13 @@ impl Datanode {
         let listener = TcpListener::bind(address).await.with_context(|| {
             format!("cannot listen on {address} (hdds.container.ipc.port); is the port in use?")
         })?;
-        let http = Ports::open(&settings.http).await?;
-        let http_ports = [http.plain_address(), http.secure_address()];
         let security = Security::read(conf, &settings)?;
+        // The other ports open once SCM has responded, where a failure would only be retried.
+        let audiences = Audiences::new(&settings, security.as_deref());
+        audiences.daemons.check(address)?;
+        let listener = Listener::new(listener, audiences.clients)?;
+        let http = Ports::open(&settings.http).await?.for_peers()?;
+        let http_ports = [http.plain_address(), http.secure_address()];
         let login = security.as_ref().and_then(|security| security.login.as_ref());
         let clients = clients(&settings, login);
         let outbox = Arc::new(Outbox::new(clients.len()));

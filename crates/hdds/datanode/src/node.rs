@@ -15,9 +15,8 @@ use ozone_daemon::now_ms;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_reconfig::Interval;
-use ozone_transport::{Addressee, Dialer};
+use ozone_transport::{Addressee, Dialer, Listener};
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -93,7 +92,7 @@ pub struct Node {
     pub(crate) absent_volumes: Mutex<Vec<PathBuf>>,
     /// Remembers which other datanodes are silent.
     peers: OnceLock<hdds_client::Datanodes>,
-    listener: Mutex<Option<TcpListener>>,
+    listener: Mutex<Option<Listener>>,
     services: OnceLock<Arc<Services>>,
     starting: tokio::sync::Mutex<()>,
     open_database: OpenDatabase,
@@ -104,7 +103,7 @@ impl Node {
     pub fn new(
         settings: DatanodeSettings,
         identity: Identity,
-        listener: TcpListener,
+        listener: Listener,
         http_ports: [Option<u16>; 2],
         outbox: Arc<Outbox>,
         commands: Commands,

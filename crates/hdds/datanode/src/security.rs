@@ -27,7 +27,7 @@ use hdds_types::{BlockId, ContainerId};
 use ozone_config::Configuration;
 use ozone_daemon::now_ms;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Credentials, Dialer, Peers};
+use ozone_transport::{Audience, Credentials, Dialer, Peers};
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
@@ -164,8 +164,7 @@ impl Security {
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub async fn check(&self, request: &Request) -> Result<(), StoreError> {
         let Some(needed) = self.needed(request)? else { return Ok(()) };
-        let read =
-            Presented::read(request.encoded_token.as_deref(), &needed).map_err(token_error)?;
+        let (read, needed) = presented(request, needed)?;
         let key = match read.key().filter(|_| needed != Needed::Any) {
             Some(id) => self.key(id).await,
             None => None,
@@ -180,8 +179,7 @@ impl Security {
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub fn check_now(&self, request: &Request) -> Result<(), StoreError> {
         let Some(needed) = self.needed(request)? else { return Ok(()) };
-        let read =
-            Presented::read(request.encoded_token.as_deref(), &needed).map_err(token_error)?;
+        let (read, needed) = presented(request, needed)?;
         let key = read.key().filter(|_| needed != Needed::Any).and_then(|id| {
             self.secrets.known().get(id).or_else(|| {
                 let runtime = Handle::try_current().ok()?;
@@ -217,9 +215,38 @@ impl Security {
     }
 }
 
+/// Who may connect to the ports of a datanode.
+pub struct Audiences {
+    /// Of the ports for container commands, which authenticate only if both kinds of token are required.
+    pub clients: Audience,
+    /// Of the ports between daemons, which authenticate by certificate.
+    pub daemons: Audience,
+}
+
+impl Audiences {
+    pub fn new(settings: &DatanodeSettings, security: Option<&Security>) -> Self {
+        let (trusted, security) = (&settings.audience, security.map(|security| &security.settings));
+        Self {
+            clients: trusted
+                .unless(security.is_some_and(|on| on.block_tokens && on.container_tokens)),
+            daemons: trusted.unless(security.is_some_and(|on| on.tls)),
+        }
+    }
+}
+
 fn token_error(why: String) -> StoreError {
     let message = format!("BLOCK_TOKEN_VERIFICATION_FAILED for null: {why}");
     StoreError::new(Code::BlockTokenVerificationFailed, message)
+}
+
+/// Decodes a command's token. Returns it with what it must grant, which depends on its kind if the command accepts both kinds.
+fn presented(request: &Request, needed: Needed) -> Result<(Presented, Needed), StoreError> {
+    let read = |needed| {
+        Presented::read(request.encoded_token.as_deref(), &needed).map(|token| (token, needed))
+    };
+    let other = authorization::other_token_for(request, &needed);
+    read(needed)
+        .or_else(|why| other.and_then(|other| read(other).ok()).ok_or_else(|| token_error(why)))
 }
 
 fn verify(

@@ -13,6 +13,7 @@ use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{metadata_directory, security_directory};
 use ozone_daemon::{location, permissions};
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
+use ozone_transport::Audience;
 
 use crate::disk_balancer::BalancerSettings;
 use crate::identity::Identity;
@@ -56,6 +57,10 @@ pub struct DatanodeSettings {
     pub data_mode: u32,
     /// `ozonide.datanode.bind.host`, 0.0.0.0: address or name that all ports listen on, the HTTP port included.
     pub bind_address: IpAddr,
+    /// `hdds.datanode.client.bind.host`: where the RPC port for operators listens, if that is not [`Self::bind_address`].
+    pub client_bind_address: IpAddr,
+    /// `ozonide.trusted.networks`: who may use the ports that do not authenticate their clients.
+    pub audience: Audience,
     /// The ports of the container and Raft services.
     pub ports: Ports,
     /// `hdds.datanode.http-address`, port 9882.
@@ -200,7 +205,12 @@ impl DatanodeSettings {
             data_mode: permissions::mode(conf, "hdds.datanode.data.dir.permissions")?,
             rack: rack(conf)?,
             use_host_names: conf.boolean("hdds.datanode.use.datanode.hostname", false)?,
-            bind_address: bind_address(conf)?,
+            bind_address: bind_address(conf, &[BIND_HOST])?,
+            client_bind_address: bind_address(
+                conf,
+                &["hdds.datanode.client.bind.host", BIND_HOST],
+            )?,
+            audience: Audience::trusted(conf.trusted_networks()?),
             ports: ports(conf)?,
             http: http(conf)?,
             scms: scm_addresses_for_datanodes(conf)?,
@@ -374,16 +384,18 @@ fn rack(conf: &Configuration) -> anyhow::Result<Option<String>> {
 /// The key of the address on which all ports listen.
 const BIND_HOST: &str = "ozonide.datanode.bind.host";
 
-fn bind_address(conf: &Configuration) -> anyhow::Result<IpAddr> {
-    let Some(host) = conf.get(BIND_HOST)?.filter(|host| !host.is_empty()) else {
-        return Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    };
-    let found = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut found| found.next());
-    let accepted = "an address of this machine or a name of one, e.g. 127.0.0.1";
-    found
-        .map(|address| address.ip())
-        .inspect(|ip| ozone_transport::follow_host(&host, *ip))
-        .ok_or_else(|| conf.malformed(BIND_HOST, &host, accepted).into())
+/// The address in the first of these keys that names one, or else all interfaces.
+fn bind_address(conf: &Configuration, keys: &[&str]) -> anyhow::Result<IpAddr> {
+    for key in keys {
+        let Some(host) = conf.get(key)?.filter(|host| host != "0.0.0.0") else { continue };
+        let found = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut found| found.next());
+        let accepted = "an address of this machine or a name of one, e.g. 127.0.0.1";
+        return found
+            .map(|address| address.ip())
+            .inspect(|ip| ozone_transport::follow_host(&host, *ip))
+            .ok_or_else(|| conf.malformed(key, &host, accepted).into());
+    }
+    Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
 }
 
 fn http(conf: &Configuration) -> anyhow::Result<HttpSettings> {

@@ -134,11 +134,12 @@ pub async fn start(
         beans: Arc::new(move || vec![info(&about), nodes(&about), decommission(&about)]),
     };
     *pages.lock() = Some(daemon.clone());
+    let servers = hdds_client::addresses::server_hosts(conf);
     let routes = digests::page(move || machine.digests())
         .merge(rivals::page(move || crate::ha::agreement::as_leader(&raft, group)))
-        .merge(checkpoint::routes(checkpoints));
+        .merge(settings.http.only_from(move || servers.clone(), checkpoint::routes(checkpoints)));
     let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
-    let ports = ozone_http::Ports::open(&settings.http).await?;
+    let ports = ozone_http::Ports::open(&settings.http).await?.for_peers()?;
     Ok(HttpServer::serve_with_open(
         ports,
         &settings.http,

@@ -91,9 +91,9 @@ impl<'a> Parts<'a> {
         let group = state.group;
         let tls = security.as_ref().and_then(|security| security.tls());
         if let Some(tls) = &tls {
-            machine.dial_by(Dialer::secure(tls.client(Peers::Daemons)?));
+            machine.dial_by(Dialer::secure(tls.client(Peers::Members)?));
         }
-        let for_scms = tls.as_ref().map(|tls| tls.server(Peers::Daemons)).transpose()?;
+        let for_scms = tls.as_ref().map(|tls| tls.server(Peers::Members)).transpose()?;
         let raft =
             join_raft_group(settings, identity, group, tls.clone(), machine, state.founds_group)
                 .await?;
@@ -115,7 +115,14 @@ impl<'a> Parts<'a> {
         let stop = stop_services.clone();
         tasks::spawn_tracked(
             &tasks,
-            checkpoint::serve(checkpoints, settings.grpc, for_scms, is_alone, stop).await?,
+            checkpoint::serve(
+                checkpoints,
+                (settings.grpc, &settings.audience),
+                for_scms,
+                is_alone,
+                stop,
+            )
+            .await?,
         );
 
         let service = Service {

@@ -1,6 +1,6 @@
 //! SCM's keys of `ozone-site.xml`.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use ozone_daemon::racks::Racks;
 use ozone_daemon::topology_schema;
 use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
-use ozone_transport::Credentials;
+use ozone_transport::{Audience, Credentials};
 use scm_core::balancer::{self, Balancing};
 use scm_core::pipeline::PipelineLimit;
 use scm_core::{Rules, UnknownContainer};
@@ -55,6 +55,8 @@ pub struct ScmSettings {
     pub ratis: SocketAddr,
     /// The listen address for checkpoint downloads by other SCMs (`ozone.scm.grpc.port`, 9895).
     pub grpc: SocketAddr,
+    /// `ozonide.trusted.networks`: who may use the ports that do not authenticate their clients.
+    pub audience: Audience,
     /// The directory of the Raft log (`ozone.scm.ha.ratis.storage.dir`).
     pub ratis_directory: PathBuf,
     /// Applied calls after which the tables are written (`ozone.scm.ha.ratis.snapshot.threshold`).
@@ -109,7 +111,7 @@ impl ScmSettings {
         let own = own_member(conf, &members)?;
         let node = own.node.clone();
         let host = node.require(ScmPort::Client)?.host;
-        let client_bind = bind_host(conf, &node, "ozone.scm.client.bind.host")?;
+        let client_bind = bind_host(conf, &node, "ozone.scm.client.bind.host", &host)?;
         let purge = conf.boolean("ozone.scm.ha.ratis.log.purge.enabled", false)?;
         let purge_gap = conf.integer("ozone.scm.ha.ratis.log.purge.gap", 1_000_000)?;
         let duration =
@@ -126,6 +128,7 @@ impl ScmSettings {
                 "ozone.scm.security.service.bind.host",
             )?,
             host,
+            audience: Audience::trusted(conf.trusted_networks()?),
             suspension: Suspension::read(conf)?,
             clock: ClusterClock::default(),
             http: http(conf, &node)?,
@@ -184,6 +187,7 @@ impl ScmSettings {
         RaftSettings {
             server_address: self.ratis,
             tls,
+            trusted: self.audience.clone(),
             election_timeout_min: self.election_timeout,
             election_timeout_max: self.election_timeout + Duration::from_millis(200),
             promised_heartbeat: self.promised_heartbeat,
@@ -556,11 +560,17 @@ fn http(conf: &Configuration, node: &ScmNode) -> anyhow::Result<HttpSettings> {
     HttpSettings::read(conf, &keys)
 }
 
-fn bind_host(conf: &Configuration, node: &ScmNode, key: &str) -> anyhow::Result<IpAddr> {
+/// The address of the bind host `key`, for a port whose own address names `host`.
+fn bind_host(
+    conf: &Configuration,
+    node: &ScmNode,
+    key: &str,
+    host: &str,
+) -> anyhow::Result<IpAddr> {
     let general = conf.get(key)?;
     let own = conf.get(&own_key(node, key))?;
     match own.or(general) {
-        None => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        None => address_of(ozone_transport::default_bind_host(host)),
         Some(text) => address_of(&text).with_context(|| {
             format!("{key}: cannot listen on {text:?}; use an address of this machine")
         }),
@@ -586,6 +596,6 @@ fn listener(
     port: ScmPort,
     bind_key: &str,
 ) -> anyhow::Result<SocketAddr> {
-    let HostPort { port, .. } = node.require(port)?;
-    Ok(SocketAddr::new(bind_host(conf, node, bind_key)?, port))
+    let HostPort { host, port } = node.require(port)?;
+    Ok(SocketAddr::new(bind_host(conf, node, bind_key, &host)?, port))
 }

@@ -25,8 +25,10 @@ impl FeatureLevel {
     /// Users of one account, stored guards, named policies and groups, and the roots of snapshots. A transaction that widens the permissions of a key
     /// without declaring it is rejected.
     pub const ACCOUNT: Self = Self(6);
+    /// A removed user stays locked out, key files can be revoked, and a cancelled delegation token cannot be renewed.
+    pub const REVOCATIONS: Self = Self(7);
     /// The highest level that this release applies.
-    pub const CURRENT: Self = Self::ACCOUNT;
+    pub const CURRENT: Self = Self::REVOCATIONS;
 
     /// The level that a member reports or an entry carries; 0 stands for none.
     pub fn from_number(number: u32) -> Self {

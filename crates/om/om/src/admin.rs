@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_clock::ACCEPT_METHOD as ACCEPT_CLOCK;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
+use om_core::rights::Callers;
 use om_proto::feature_level::{LOWER_METHOD as LOWER_LEVEL, LowerRequest, LowerResponse};
 use om_proto::recovery::{self, EpochRequest, EpochResponse, ProtectionRecord};
 use om_proto::{
@@ -16,6 +17,7 @@ use om_proto::{
 };
 use prost::Message;
 
+use crate::admission::{self, Methods, denied};
 use crate::archive::{ARCHIVED_INDEX, Archive};
 use crate::compaction::Compactions;
 use crate::ha::change::{Membership, with_own_level};
@@ -23,6 +25,7 @@ use crate::ha::feature_level::lowering;
 use crate::reference_scan::ReferenceScans;
 use crate::security::AccessControl;
 use crate::service::Context;
+use crate::tables::Tables;
 
 /// Name of the administrators' protocol in RPC headers.
 pub const ADMIN: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
@@ -31,7 +34,21 @@ pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServ
 /// Name of the protocol that changes settings of a running server.
 pub const RECONFIGURE: &str = ozone_reconfig::PROTOCOL;
 
-const BACK_UP: &str = "back up or recover the cluster";
+const ADMIN_METHODS: Methods<10> = [
+    ("getOMConfiguration", Callers::Administrators),
+    ("decommission", Callers::Administrators),
+    ("compactDB", Callers::Administrators),
+    ("triggerSnapshotDefrag", Callers::Administrators),
+    (fsck::METHOD, Callers::Administrators),
+    (recovery::METHOD, Callers::Administrators),
+    (recovery::RECORD_METHOD, Callers::Administrators),
+    (archive::METHOD, Callers::Administrators),
+    (ACCEPT_CLOCK, Callers::Administrators),
+    (LOWER_LEVEL, Callers::Administrators),
+];
+/// The user of the OMs is an administrator.
+const INTER_SERVICE_METHODS: Methods<2> =
+    [("bootstrap", Callers::Administrators), (ARCHIVED_INDEX, Callers::Administrators)];
 
 /// The RPC handler for the administrative protocol, [`ADMIN`].
 pub(crate) struct OmAdminProtocol {
@@ -44,16 +61,8 @@ pub(crate) struct OmAdminProtocol {
 }
 
 impl OmAdminProtocol {
-    async fn epoch(
-        &self,
-        call: &CallContext,
-        request: EpochRequest,
-    ) -> Result<EpochResponse, RpcError> {
+    async fn epoch(&self, request: EpochRequest) -> Result<EpochResponse, RpcError> {
         let Context { raft, history, settings, .. } = &self.context;
-        // A backup asks for the epoch, and needs an administrator only in a secure cluster.
-        if request.releases || self.access.secured.is_some() {
-            self.access.check_admin(call, BACK_UP).map_err(denied)?;
-        }
         raft.check_leader()?;
         let failed = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
         if request.releases {
@@ -77,18 +86,7 @@ impl OmAdminProtocol {
 #[async_trait]
 impl Protocol for OmAdminProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &[
-            "getOMConfiguration",
-            "decommission",
-            "compactDB",
-            "triggerSnapshotDefrag",
-            fsck::METHOD,
-            recovery::METHOD,
-            recovery::RECORD_METHOD,
-            archive::METHOD,
-            ACCEPT_CLOCK,
-            LOWER_LEVEL,
-        ]
+        const { &admission::names(&ADMIN_METHODS) }
     }
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
@@ -109,44 +107,36 @@ impl Protocol for OmAdminProtocol {
         method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
-        self.access.resolve_groups(&context.user).await;
+        let gate = (&*self.access, &*self.context.tables);
+        if let Err(denial) = admission::admit_call(gate, &ADMIN_METHODS, &context, method).await {
+            let error_msg = denial.message.clone();
+            return match method {
+                "decommission" => Ok(encode(&DecommissionOmResponse { success: false, error_msg })),
+                "compactDB" => Ok(encode(&CompactResponse { success: false, error_msg })),
+                _ => Err(denied(denial)),
+            };
+        }
         let unsupported = || Some(format!("{method} is not supported by this Ozone Manager"));
         Ok(match method {
             "getOMConfiguration" => with_own_level(&self.membership.configuration()).into(),
-            "decommission" => {
-                if let Err(rejection) =
-                    self.access.check_admin(&context, "decommission an Ozone Manager")
-                {
-                    let error_msg = rejection.message;
-                    return Ok(encode(&DecommissionOmResponse { success: false, error_msg }));
-                }
-                encode(&self.membership.remove_member(parse(request)?).await?)
-            }
-            fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
-            recovery::METHOD => encode(&self.epoch(&context, parse(request)?).await?),
+            "decommission" => encode(&self.membership.remove_member(parse(request)?).await?),
+            fsck::METHOD => encode(&self.scans.serve(parse(request)?).await?),
+            recovery::METHOD => encode(&self.epoch(parse(request)?).await?),
             recovery::RECORD_METHOD => {
-                if self.access.secured.is_some() {
-                    self.access.check_admin(&context, BACK_UP).map_err(denied)?;
-                }
                 let history = &self.context.history;
                 history.update_protections().await;
                 encode(&ProtectionRecord { until_ms: history.protections.saved_until_ms().await })
             }
             archive::METHOD => {
-                self.access.check_known_admin(&context, "manage the archive").map_err(denied)?;
                 self.context.raft.check_leader()?;
                 encode(&self.context.archive.serve(parse(request)?).await)
             }
             ACCEPT_CLOCK => {
-                self.access.check_known_admin(&context, "accept the clock").map_err(denied)?;
                 let accepted = self.context.settings.clock.accept().await;
                 accepted.map_err(|error| RpcError::io(format!("{error:#}")))?;
                 Bytes::new()
             }
             LOWER_LEVEL => {
-                self.access
-                    .check_known_admin(&context, "lower the feature level")
-                    .map_err(denied)?;
                 let LowerRequest { level } = parse(request)?;
                 let rejection = match self.context.history.is_read_only {
                     true => {
@@ -164,10 +154,7 @@ impl Protocol for OmAdminProtocol {
             }
             "compactDB" => {
                 let CompactRequest { column_family } = parse(request)?;
-                let error_msg = match self.access.check_admin(&context, "compact om.db") {
-                    Ok(()) => self.compactions.start(&column_family).err().map(|e| e.to_string()),
-                    Err(denied) => Some(denied.message.unwrap_or_default()),
-                };
+                let error_msg = self.compactions.start(&column_family).err().map(|e| e.to_string());
                 encode(&CompactResponse { success: error_msg.is_none(), error_msg })
             }
             _ => encode(&TriggerSnapshotDefragResponse {
@@ -184,15 +171,26 @@ impl Protocol for OmAdminProtocol {
 pub struct OmInterServiceProtocol {
     pub(crate) membership: Arc<Membership>,
     pub(crate) archive: Arc<Archive>,
+    pub(crate) access: Arc<AccessControl>,
+    pub(crate) tables: Arc<Tables>,
 }
 
 #[async_trait]
 impl Protocol for OmInterServiceProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["bootstrap", ARCHIVED_INDEX]
+        const { &admission::names(&INTER_SERVICE_METHODS) }
     }
 
-    async fn call(&self, _: CallContext, method: &str, request: Bytes) -> Result<Bytes, RpcError> {
+    async fn call(
+        &self,
+        context: CallContext,
+        method: &str,
+        request: Bytes,
+    ) -> Result<Bytes, RpcError> {
+        let gate = (&*self.access, &*self.tables);
+        admission::admit_call(gate, &INTER_SERVICE_METHODS, &context, method)
+            .await
+            .map_err(denied)?;
         Ok(match method {
             ARCHIVED_INDEX => encode(&self.archive.archived_index()),
             _ => {
@@ -200,10 +198,6 @@ impl Protocol for OmInterServiceProtocol {
             }
         })
     }
-}
-
-fn denied(error: om_core::OmError) -> RpcError {
-    RpcError::new(hadoop_rpc::class::ACCESS_CONTROL, error.message.unwrap_or_default())
 }
 
 fn parse<M: Message + Default>(bytes: Bytes) -> Result<M, RpcError> {

@@ -23,13 +23,13 @@ pub enum AuthorizerClass {
 }
 
 impl AuthorizerClass {
-    /// Reads the setting.
+    /// Reads the setting. Java Ozone's default allows everything, with which `ozone.acl.enabled` alone would enforce nothing.
     ///
     /// # Errors
     /// The setting names an unknown class.
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
         let class =
-            conf.string(CLASS, "org.apache.hadoop.ozone.security.acl.OzoneAccessAuthorizer")?;
+            conf.string(CLASS, "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer")?;
         match class.rsplit('.').next() {
             Some("OzoneAccessAuthorizer") => Ok(Self::Permissive),
             Some("OzoneNativeAuthorizer") => Ok(Self::Native),
@@ -46,6 +46,8 @@ impl AuthorizerClass {
 /// Whether and how this OM authorizes requests.
 pub(crate) struct Authorization {
     pub is_enforced: bool,
+    /// Whether administrators are checked also without ACLs.
+    pub checks_admins: bool,
     pub authorizer: Authorizer,
     /// Ranger's plugin, which is not started yet.
     pub ranger: Option<Arc<Plugin>>,
@@ -53,7 +55,11 @@ pub(crate) struct Authorization {
 
 impl Authorization {
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
-        let (is_enforced, class) = (is_enforced(conf)?, AuthorizerClass::read(conf)?);
+        let (is_on, class) =
+            (conf.boolean("ozone.authorization.enabled", true)?, AuthorizerClass::read(conf)?);
+        let is_enforced = is_on && conf.boolean("ozone.acl.enabled", false)?;
+        let knows_users = conf.boolean("ozone.security.enabled", false)?
+            || conf.boolean("ozone.test.authorization.enabled", false)?;
         let mut ranger = None;
         let authorizer = match class {
             _ if !is_enforced => Authorizer::Permissive,
@@ -65,34 +71,19 @@ impl Authorization {
             }
             AuthorizerClass::Native => Authorizer::Native,
             AuthorizerClass::Ranger => {
-                let plugin =
-                    ranger.insert(Arc::new(Plugin::new(ranger_plugin::Settings::read(conf)?)));
+                let settings = ranger_plugin::Settings::read(conf)?;
+                let checks_subtrees = settings.checks_subtrees
+                    || conf.boolean("ozonide.ranger.subtrees.checked", true)?;
+                let plugin = ranger.insert(Arc::new(Plugin::new(settings)));
                 Authorizer::Ranger(Ranger {
                     plugin: Arc::new(Connection(plugin.clone())),
-                    checks_subtrees: conf.boolean("ozonide.ranger.subtrees.checked", false)?,
+                    checks_subtrees,
                     has_shared_tmp: conf.boolean("ozone.om.enable.ofs.shared.tmp.dir", false)?,
                 })
             }
         };
-        Ok(Self { is_enforced, authorizer, ranger })
+        Ok(Self { is_enforced, checks_admins: is_on && knows_users, authorizer, ranger })
     }
-}
-
-/// Whether ACLs and policies are enforced. As in Java Ozone, that requires a secure cluster: elsewhere a client can claim any name.
-fn is_enforced(conf: &Configuration) -> anyhow::Result<bool> {
-    if !conf.boolean("ozone.acl.enabled", false)?
-        || !conf.boolean("ozone.authorization.enabled", true)?
-    {
-        return Ok(false);
-    }
-    let is_enforced = conf.boolean("ozone.security.enabled", false)?
-        || conf.boolean("ozone.test.authorization.enabled", false)?;
-    if !is_enforced {
-        tracing::warn!(
-            "ozone.acl.enabled has no effect without ozone.security.enabled: the Ozone Manager enforces neither ACLs nor policies"
-        );
-    }
-    Ok(is_enforced)
 }
 
 #[derive(Debug)]

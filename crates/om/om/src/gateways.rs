@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hadoop_rpc::sasl::Proof;
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_proto::recovery::Sender;
 use om_core::{OmError, rights};
@@ -119,19 +120,21 @@ impl Service {
         Ok([response.encode_to_vec(), sender.encode_to_vec()].concat().into())
     }
 
-    /// Rejects disabling a user as whom a gateway runs. It would end their role as administrator, even one by `*`, and so stop the gateway.
+    /// Rejects locking out a user as whom a gateway runs. It would end their role as administrator, even one by `*`, and so stop the gateway.
     pub(crate) fn check_no_gateway_is_disabled(&self, change: &Change) -> Result<(), OmError> {
-        let Some(Action::UpdateUser(UserChange { name, is_disabled: Some(true), .. })) =
-            &change.action
-        else {
-            return Ok(());
+        let name = match &change.action {
+            Some(Action::UpdateUser(UserChange { name, is_disabled: Some(true), .. })) => name,
+            Some(Action::DeleteUser(name)) if !change.revoked_name.is_empty() => name,
+            _ => return Ok(()),
         };
         let rules = self.settings.current_rules();
         let user = rights::short_name(rules, name);
         match self.gateways.host_of(&user, Instant::now()) {
             Some(host) if rules.is_s3_admin(&self.access.caller(&user)) => Err(OmError::new(
                 Status::InvalidRequest,
-                format!("The gateway on {host} runs as {user}, who therefore cannot be disabled"),
+                format!(
+                    "The gateway on {host} runs as {user}, who therefore cannot be disabled or removed"
+                ),
             )),
             _ => Ok(()),
         }
@@ -145,7 +148,12 @@ impl Service {
         }
         self.access.resolve_groups(&context.user).await;
         let (rules, caller) = (self.settings.current_rules(), self.access.caller(&context.user));
-        let is_gateway = context.principal.contains('/') || rules.is_s3_admin(&caller);
+        // The holder of a key file chooses the host part of their principal.
+        let is_service = match context.proof {
+            Proof::Key => context.key_issued_ms == Some(0) && context.principal.contains('/'),
+            _ => context.principal.contains('/'),
+        };
+        let is_gateway = is_service || rules.is_s3_admin(&caller);
         context.proof.is_own()
             && (rules.is_admin(&caller) || is_gateway && method == gateways::HEARTBEAT)
     }

@@ -15,7 +15,7 @@ use om_proto::OmRequest;
 use ozone_config::{ConfigError, Configuration};
 use ozone_daemon::tasks;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{connections, protect};
+use ozone_transport::{Audience, Listener, connections, protect};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +43,8 @@ pub struct GrpcSettings {
     pub port: u16,
     /// Whether the port is configured explicitly, in which case a bind failure is fatal.
     pub is_chosen: bool,
+    /// Whether the site has turned the port on, or lets gateways use it. Otherwise a secure cluster accepts no S3 signature there.
+    pub serves_gateways: bool,
     /// `ozone.om.grpc.maximum.response.length`, 128 MB: the largest message.
     pub message_bytes_max: usize,
 }
@@ -64,6 +66,8 @@ impl GrpcSettings {
         Ok(Some(Self {
             port: conf.integer(&key, PORT)?,
             is_chosen: conf.is_set(&key),
+            serves_gateways: conf.is_set(ENABLED_KEY)
+                || conf.string("ozone.om.transport.class", "")?.ends_with("GrpcOmTransportFactory"),
             message_bytes_max: conf.integer("ozone.om.grpc.maximum.response.length", 128 << 20)?,
         }))
     }
@@ -81,7 +85,7 @@ impl GrpcServer {
     /// transport is disabled. An explicitly configured port must be free.
     pub async fn start(
         settings: GrpcSettings,
-        rpc: SocketAddr,
+        (rpc, audience): (SocketAddr, Audience),
         tls: Option<Arc<ServerConfig>>,
         protocol: OzoneManagerProtocol,
         stop: CancellationToken,
@@ -104,6 +108,7 @@ impl GrpcServer {
             }
         };
         let address = listener.local_addr()?;
+        let listener = Listener::new(listener, audience).context(PORT_KEY)?;
         let service = Submit {
             protocol: Arc::new(protocol),
             message_bytes_max: settings.message_bytes_max,
@@ -194,10 +199,12 @@ fn context(request: &Request<Bytes>, call: usize) -> CallContext {
     let user: Arc<str> = user.into();
     let peer = request.remote_addr().unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0)));
     let said = request.metadata().get(CLIENT_ADDRESS).and_then(|text| text.to_str().ok());
-    let address =
-        said.and_then(|text| text.parse().ok()).unwrap_or_else(|| peer.ip().to_canonical());
+    let client_address = said.and_then(|text| text.parse().ok());
+    let address = client_address.unwrap_or_else(|| peer.ip().to_canonical());
     CallContext {
         token: None,
+        key_issued_ms: None,
+        client_address,
         principal: user.clone(),
         user,
         proof: Proof::Claimed,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hadoop_rpc::server::RpcServer;
+use hdds_client::addresses::{HostPort, server_hosts};
 use hdds_security::certificate;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
@@ -60,7 +61,7 @@ pub(crate) fn serve(
         ports,
         &settings,
         daemon,
-        ozone_http::cluster::only_for(&service.cluster_id, own_routes(service)),
+        ozone_http::cluster::only_for(&service.cluster_id, own_routes(service, conf)),
         cluster_clock::routes(),
     )
 }
@@ -147,7 +148,7 @@ fn readiness(service: &Service) -> Probe {
     })
 }
 
-fn own_routes(service: &Service) -> Router {
+fn own_routes(service: &Service, conf: &Configuration) -> Router {
     let seen = service.service_list.clone();
     let page = move || {
         let list: Vec<Value> = seen.services().iter().map(as_value).collect();
@@ -158,14 +159,23 @@ fn own_routes(service: &Service) -> Router {
     let (tables, raft) = (service.tables.current.clone(), service.raft.clone());
     Router::new()
         .route("/serviceList", get(page))
-        .merge(checkpoint::routes(Checkpoints {
-            raft: service.raft.clone(),
-            tables: service.tables.clone(),
-        }))
+        .merge(checkpoints(service, conf))
         .merge(diagnosis(service))
         .merge(feature_level::probe::routes(service.raft.clone()))
         .merge(rivals::page(move || raft.as_leader()))
         .merge(digests::page(move || tables.get().digests()))
+}
+
+fn checkpoints(service: &Service, conf: &Configuration) -> Router {
+    let (servers, raft) = (server_hosts(conf), service.raft.clone());
+    // A member that has joined since the start is not in this configuration.
+    let hosts = move || {
+        let members = raft.server.info(raft.group).into_iter().flat_map(|info| info.peers);
+        let members = members.filter_map(|peer| Some(HostPort::split(&peer.address)?.0));
+        members.chain(servers.iter().cloned()).collect()
+    };
+    let source = Checkpoints { raft: service.raft.clone(), tables: service.tables.clone() };
+    service.settings.http_server.only_from(hosts, checkpoint::routes(source))
 }
 
 fn as_value(info: &ServiceInfo) -> Value {

@@ -15,6 +15,7 @@
 
 mod abort;
 mod admin;
+mod admission;
 mod allocator;
 mod archive;
 mod audit;

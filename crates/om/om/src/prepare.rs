@@ -7,6 +7,7 @@ use om_core::command::identity::grants;
 use om_core::command::{Caller, Intent};
 use om_core::leader::{self, Needs};
 use om_core::{Failure, FeatureLevel, OmError, Operation, command};
+use om_proto::extended::Extended;
 use om_proto::{OmRequest, Status};
 use ozone_daemon::tasks;
 
@@ -96,8 +97,10 @@ impl Preparer {
         let term = self.raft.term();
         let needs = self.tables.look(|ns| leader::prepare(operation, request, ns, &caller, term));
         let Needs { blocks: wanted, quota, lengths } = needs.map_err(Failure::into_error)?;
-        if let Some(name) = grants::delegated_user(operation) {
-            Box::pin(self.check_objects(name.to_owned())).await?;
+        if let Some(Extended::ChangeIdentity(change)) = operation.extended()
+            && let Some(newcomer) = grants::newcomer(change)
+        {
+            Box::pin(self.check_objects(newcomer)).await?;
         }
         let admitted = self.quotas.admit(quota, self.raft.term(), &self.tables).await;
         let admissions = admitted.map_err(Failure::into_error)?;
@@ -128,10 +131,10 @@ impl Preparer {
         Ok(prepared)
     }
 
-    async fn check_objects(&self, name: String) -> Result<(), OmError> {
+    async fn check_objects(&self, newcomer: grants::Newcomer) -> Result<(), OmError> {
         let (tables, settings) = (self.tables.clone(), self.settings.clone());
         let checked = tasks::spawn_blocking(move || {
-            tables.look(|ns| grants::check_objects(&name, ns, settings.current_rules()))
+            tables.look(|ns| newcomer.check_objects(ns, settings.current_rules()))
         });
         let failed = |error| {
             OmError::new(Status::InternalError, format!("Failed to search the objects: {error}"))

@@ -74,7 +74,7 @@ impl Reconfigurable for Handler {
     async fn allows(&self, context: &CallContext) -> bool {
         self.0.resolve_groups(&context.user).await;
         let caller = self.0.caller(&context.user);
-        let authorizes = caller.rules.acls_enforced || self.0.secured.is_some();
+        let authorizes = caller.rules.checks_admins() || self.0.secured.is_some();
         !authorizes || caller.rules.is_admin(&caller)
     }
 

@@ -7,15 +7,15 @@ use std::time::Instant;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use hadoop_rpc::sasl::Proof;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hadoop_rpc::trace;
 use hdds_client::scm::ScmError;
 use hdds_proto::convert;
-use om_core::command::server::{delegation_token, s3_signature};
+use om_core::command::server::delegation_token;
 use om_core::command::snapshot::inside;
 use om_core::command::{self, Answer, Unlocated, job};
 use om_core::request_type::{self, Route};
+use om_core::rights::Callers;
 use om_core::snapshots::View;
 use om_core::{Namespace, OmError, Operation, TableCache};
 use om_proto::extended::{self, Extended};
@@ -27,6 +27,7 @@ use om_proto::{
 };
 use uuid::Uuid;
 
+use crate::admission::{self, Methods};
 use crate::ha::feature_level::review;
 use crate::ids::random_bytes;
 use crate::locations::ClientLocation;
@@ -49,75 +50,22 @@ const GET_UTC_OFFSET: &str = "getUtcOffset";
 /// The RPC handler for the requests of Ozone clients.
 pub struct OzoneManagerProtocol(pub Arc<Service>);
 
-impl OzoneManagerProtocol {
-    /// Replaces the caller with the S3 user on whose behalf a gateway sends the request, verifying
-    /// the signature in a secure cluster (`OMClientRequest.getUserInfo`).
-    fn identify(
-        &self,
-        context: &mut CallContext,
-        operation: &Operation,
-        request: &mut OmRequest,
-    ) -> Result<(), OmError> {
-        request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
-        let Some(signed) = request.s3_authentication.as_mut() else {
-            // Callers on the gRPC port (8981) are not authenticated.
-            let is_unauthenticated =
-                self.0.access.secured.is_some() && context.proof == Proof::Claimed;
-            return if is_unauthenticated { Err(unsigned("nobody")) } else { Ok(()) };
-        };
-        let (access_id, rules): (Arc<str>, _) =
-            (signed.access_id().into(), self.0.settings.current_rules());
-        if self.0.access.secured.is_some() && !(signed.proven() && self.is_gateway(context)) {
-            signed.proven = None;
-            if !self.0.tables.look(|ns| s3_signature::is_signed(signed, ns, rules)).unwrap_or(false)
-            {
-                return Err(unsigned(&access_id));
-            }
-        }
-        let member = self.0.tables.look(|ns| {
-            om_core::rights::confine_to_tenant(operation, request, ns, rules)?;
-            om_core::tenants::member(ns, rules, &access_id)
-        });
-        let member = member.map_err(om_core::error::Failure::into_error)?;
-        let user = member.as_ref().map_or(&*access_id, |member| member.user_principal());
-        context.user = match &self.0.access.secured {
-            Some(secured) => secured.tokens.short(user).into(),
-            None => user.into(),
-        };
-        context.principal = access_id;
-        Ok(())
-    }
-
-    /// Whether [`Self::is_gateway`] will need the groups of the connection's user.
-    fn checks_gateway_groups(&self, context: &CallContext, request: &OmRequest) -> bool {
-        let admins = &self.0.settings.current_rules().s3_admins;
-        request.s3_authentication.as_ref().is_some_and(|signed| signed.proven())
-            && !admins.groups.is_empty()
-            && !admins.users.iter().any(|user| *user == *context.user)
-    }
-
-    /// Whether the caller is an S3 administrator, who may read all secrets and so is trusted to
-    /// verify signatures itself.
-    fn is_gateway(&self, context: &CallContext) -> bool {
-        let Service { settings, .. } = &*self.0;
-        context.proof.is_own()
-            && settings.current_rules().is_s3_admin(&self.0.access.caller(&context.user))
-    }
-}
+/// The two methods that carry requests are open, because each request names its own callers.
+const METHODS: Methods<8> = [
+    ("submitRequest", Callers::Anybody),
+    (extended::METHOD, Callers::Anybody),
+    (GET_CLUSTER_ID, Callers::Users),
+    (GET_CLUSTER_TIME, Callers::Users),
+    (GET_UTC_OFFSET, Callers::Users),
+    (gateways::HEARTBEAT, Callers::Users),
+    (gateways::LIST, Callers::Users),
+    (gateways::FORGET, Callers::Users),
+];
 
 #[async_trait]
 impl Protocol for OzoneManagerProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &[
-            "submitRequest",
-            extended::METHOD,
-            GET_CLUSTER_ID,
-            GET_CLUSTER_TIME,
-            GET_UTC_OFFSET,
-            gateways::HEARTBEAT,
-            gateways::LIST,
-            gateways::FORGET,
-        ]
+        const { &admission::names(&METHODS) }
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
@@ -138,6 +86,9 @@ impl Protocol for OzoneManagerProtocol {
         method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
+        admission::admit_call((&self.0.access, &self.0.tables), &METHODS, &context, method)
+            .await
+            .map_err(admission::denied)?;
         if method == GET_CLUSTER_ID {
             return Ok(self.0.cluster_id.clone().into());
         }
@@ -169,18 +120,20 @@ impl Protocol for OzoneManagerProtocol {
                 OmError::new(Status::NotSupportedOperation, message),
             ));
         }
-        if self.checks_gateway_groups(&context, &request) {
+        if self.0.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;
         }
         if !self.0.raft.levels.is_settled() && self.0.raft.check_leader().is_ok() {
             Box::pin(review::settle(&self.0.membership)).await;
         }
         let (begun, term) = (Instant::now(), self.0.raft.term());
-        if let Err(error) = self.identify(&mut context, &operation, &mut request) {
-            // The secret or the tenant may be newer than this member's tables.
-            Box::pin(self.0.raft.confirm_leadership(term, ReadLease::of(&request))).await?;
-            return self.0.unless_unreadable(begun, error_response(&request, error));
-        }
+        let evidence = match self.0.identify(&mut context, &operation, &mut request) {
+            Ok(evidence) => evidence,
+            Err(error) => {
+                let reply = Box::pin(self.0.reject(term, &request, error)).await?;
+                return self.0.unless_unreadable(begun, reply);
+            }
+        };
         if self.0.modes_need_groups(&operation, &request) {
             self.0.access.groups.resolve(&context.user).await;
         } else {
@@ -214,6 +167,10 @@ impl Protocol for OzoneManagerProtocol {
             .filter(|_| is_audited)
             .map(|log| (log, audit::begin(&context, &operation, &request)));
         let answer = trace::traced(carried.as_deref(), name, async {
+            if let Err(error) = self.0.admit(&context, &operation, &request, evidence) {
+                let reply = Box::pin(self.0.reject(term, &request, error)).await?;
+                return self.0.unless_unreadable(begun, reply);
+            }
             let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
             let answer = match operation {
                 Operation::Extended(query) if query.is_read() => match *query {
@@ -229,7 +186,9 @@ impl Protocol for OzoneManagerProtocol {
                     }
                     Extended::ReadGuards(query) => {
                         Box::pin(self.0.query(&context, &request, |ns, caller| {
-                            self.0.guards.read(&query, ns, caller)
+                            let mut response = self.0.guards.read(&query, ns, caller)?;
+                            response.relay_key = self.0.access.relay_key_for(caller).to_vec();
+                            Ok(response)
                         }))
                         .await
                     }
@@ -274,12 +233,6 @@ impl Protocol for OzoneManagerProtocol {
     }
 }
 
-/// Returns the error for an S3 request whose signature is missing or wrong.
-fn unsigned(user: &str) -> OmError {
-    let message = format!("User {user} request authorization failure: signatures do NOT match");
-    OmError::new(Status::InvalidToken, message)
-}
-
 /// Whether a request, such as a listing, reads so many rows that it would delay the other calls on
 /// its connection.
 fn takes_long(request: &[u8]) -> bool {
@@ -308,13 +261,25 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
 }
 
 impl Service {
-    /// Reads of a bucket that enforces no modes must not wait for a lookup of groups.
+    /// Responds to a request whose sender is not accepted. A secret, tenant or administrator may be newer than the tables of a member that
+    /// has not led since `term`.
+    async fn reject(
+        &self,
+        term: u64,
+        request: &OmRequest,
+        error: OmError,
+    ) -> Result<Bytes, RpcError> {
+        self.raft.confirm_leadership(term, ReadLease::of(request)).await?;
+        Ok(error_response(request, error))
+    }
+
+    /// Reads of a bucket without modes must not wait for a lookup of groups.
     fn modes_need_groups(&self, operation: &Operation, request: &OmRequest) -> bool {
-        if !self.tables.current.get().has_inode_settings() {
+        let rules = self.settings.current_rules();
+        if !rules.checks_any_modes(&self.tables.current.get()) {
             return false;
         }
         let of_key = || audit::key_args(request).map(|it| (&*it.volume_name, &*it.bucket_name));
-        let rules = self.settings.current_rules();
         operation.extended().map(Extended::bucket).or_else(of_key).is_none_or(|bucket| {
             self.tables.look(|ns| om_core::rights::modes_need_groups(bucket, request, ns, rules))
         })
@@ -506,17 +471,6 @@ impl Service {
     /// The answer to a request of [`Route::Administration`]: safe mode, repair of quotas, an upgrade.
     async fn administrate(&self, context: &CallContext, request: &OmRequest) -> Box<OmResponse> {
         let mut reply = command::reply_to(request);
-        if let Err(failure) = self.tables.look(|ns| {
-            om_core::rights::check(
-                &Operation::Ozone(request.cmd_type()),
-                request,
-                ns,
-                &self.access.caller(&context.user),
-            )
-        }) {
-            command::set_error(&mut reply, failure.into_error());
-            return reply;
-        }
         let done = match request.cmd_type() {
             Type::SetSafeMode => {
                 let body = request.set_safe_mode_request.as_deref();
@@ -529,27 +483,20 @@ impl Service {
             Type::TransferLeadership => {
                 let body = request.transfer_om_leadership_request.as_deref();
                 let to = body.map(|body| body.new_leader_id.clone()).unwrap_or_default();
-                let allowed = self.access.check_admin(context, "transfer leadership");
-                match allowed {
-                    Ok(()) => self.membership.transfer_leadership(&to).await,
-                    rejected => rejected,
-                }
-                .map(|()| reply.transfer_om_leadership_response = Some(Box::default()))
+                let transferred = self.membership.transfer_leadership(&to).await;
+                transferred.map(|()| reply.transfer_om_leadership_response = Some(Box::default()))
             }
             Type::GetQuotaRepairStatus => {
-                self.access.check_admin(context, "quota repair status").map(|()| {
-                    let status = Some(self.quota_repair.status());
-                    let response = GetQuotaRepairStatusResponse { status };
-                    reply.get_quota_repair_status_response = Some(Box::new(response));
-                })
+                let status = Some(self.quota_repair.status());
+                let response = GetQuotaRepairStatusResponse { status };
+                reply.get_quota_repair_status_response = Some(Box::new(response));
+                Ok(())
             }
             Type::StartQuotaRepair => {
                 let body = request.start_quota_repair_request.as_deref();
                 let buckets = body.map(|body| body.buckets.clone()).unwrap_or_default();
-                self.access
-                    .check_admin(context, "start quota repair")
-                    .and_then(|()| self.quota_repair.start(buckets))
-                    .map(|()| reply.start_quota_repair_response = Some(Box::default()))
+                let started = self.quota_repair.start(buckets);
+                started.map(|()| reply.start_quota_repair_response = Some(Box::default()))
             }
             Type::FinalizeUpgradeProgress => {
                 let body = request.finalize_upgrade_progress_request.as_deref().cloned();

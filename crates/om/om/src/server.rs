@@ -120,11 +120,12 @@ impl Om {
         cluster::check_scms(conf, cluster_id).await?;
         storage::recover(&settings)?;
         let address = settings.rpc.resolve().await.context("ozone.om.address")?;
+        settings.audience.unless(hadoop_auth::is_proven(conf)?).check(address)?;
         ozone_transport::follow_host(&settings.rpc.host, address.ip());
         let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
         let peers = clock::peers(conf, &settings, &pages)?;
         settings.clock.start(settings.directory.join(clock::FILE), &pages, &peers).await;
-        let http_ports = Ports::open(&settings.http_server).await?;
+        let http_ports = Ports::open(&settings.http_server).await?.for_peers()?;
         let security = Security::open(conf, &settings, &version).await?.map(Arc::new);
         let tls = security.as_deref().and_then(Security::tls).cloned();
         let storage = Storage::open(&settings, &version, pages.clone())?;
@@ -373,6 +374,8 @@ fn protocols(
     let members = OmInterServiceProtocol {
         membership: service.membership.clone(),
         archive: service.archive.clone(),
+        access: service.access.clone(),
+        tables: service.tables.clone(),
     };
     vec![
         (rpc::PROTOCOL, Arc::new(OzoneManagerProtocol(service.clone()))),
@@ -391,7 +394,13 @@ async fn serve_grpc(
 ) -> anyhow::Result<Option<GrpcServer>> {
     let Some(settings) = service.settings.grpc else { return Ok(None) };
     let tls = tls.map(|credentials| credentials.server(Peers::Anybody)).transpose()?;
-    GrpcServer::start(settings, rpc, tls, OzoneManagerProtocol(service.clone()), stop.clone()).await
+    // A gateway does not log in on this port. Without gateways, a secure cluster answers only `ServiceList` there.
+    let audience = service
+        .settings
+        .audience
+        .unless(service.access.secured.is_some() && !settings.serves_gateways);
+    let protocol = OzoneManagerProtocol(service.clone());
+    GrpcServer::start(settings, (rpc, audience), tls, protocol, stop.clone()).await
 }
 
 /// Starts the services that work only while this OM leads.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use cluster_clock::ClusterClock;
-use hadoop_auth::{NameRules, ServicePrincipal};
+use hadoop_auth::{Method, NameRules, ServicePrincipal};
 use hdds_client::addresses::{self, HostPort, suffixed};
 use hdds_client::security::Service as Daemon;
 use hdds_types::ReplicationConfig;
@@ -18,6 +18,7 @@ use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{Component, metadata_directory, ratis_directory};
 use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
+use ozone_transport::Audience;
 
 use crate::archive::ArchiveSettings;
 use crate::authorizer::Authorization;
@@ -46,6 +47,10 @@ pub struct Settings {
     pub rpc: HostPort,
     /// The settings of the gRPC port, or `None` if it is disabled.
     pub grpc: Option<GrpcSettings>,
+    /// The user of `ozone.s3g.kerberos.principal`, who may forward S3 signatures.
+    pub s3_gateway: Option<String>,
+    /// `ozonide.trusted.networks`: who may use the ports that do not authenticate their clients.
+    pub audience: Audience,
     /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
     pub suspension: Suspension,
     /// The time of day. Every component reads it here, and not from this machine.
@@ -178,6 +183,8 @@ impl Settings {
             members,
             database_cache_bytes: database_cache_bytes(conf)?,
             grpc: GrpcSettings::read(conf, own)?,
+            s3_gateway: user_of(conf, Daemon::S3Gateway)?,
+            audience: Audience::trusted(conf.trusted_networks()?),
             suspension: Suspension::read(conf)?,
             clock: ClusterClock::default(),
             groups: Arc::new(Groups::read(conf)?),
@@ -280,16 +287,22 @@ fn own_key(conf: &Configuration, key: &str, service: &str, node: &str) -> String
     if conf.is_set(&own) { own } else { key.to_owned() }
 }
 
+/// The short name of a daemon's principal, in a secure cluster. The default principals belong to no realm, and so to no user.
+fn user_of(conf: &Configuration, daemon: Daemon) -> anyhow::Result<Option<String>> {
+    let principal = ServicePrincipal::exact(conf, daemon.keys().0)?;
+    let is_named = conf.is_set(daemon.keys().0) || hadoop_auth::method(conf)? == Method::Keys;
+    let (Some(principal), true) = (principal, is_named && hadoop_auth::is_proven(conf)?) else {
+        return Ok(None);
+    };
+    Ok(Some(NameRules::read(conf)?.short(&principal.on("any")?)?))
+}
+
 /// Reads administrators from the keys `users` and `groups`, and adds the OM's own user.
 fn admins(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Admins> {
     let Admins { mut users, groups } = named(conf, users, groups)?;
     users.push(crate::users::process_user());
     // In a secure cluster, the OM calls its peers under the short name of its principal.
-    if let Some(own) = ServicePrincipal::exact(conf, Daemon::OzoneManager.keys().0)?
-        && hadoop_auth::is_proven(conf)?
-    {
-        users.push(NameRules::read(conf)?.short(&own.on("any")?)?);
-    }
+    users.extend(user_of(conf, Daemon::OzoneManager)?);
     Ok(Admins { users, groups })
 }
 
@@ -369,6 +382,7 @@ fn rules(
         recon: conf
             .get("ozone.recon.kerberos.principal")?
             .and_then(|principal| principal.split(['/', '@']).next().map(str::to_owned)),
+        admins_enforced: authorization.checks_admins,
         acls_enforced: authorization.is_enforced,
         authorizer: authorization.authorizer.clone(),
         key_provider,
@@ -376,6 +390,7 @@ fn rules(
             && conf.boolean("ozone.hbase.enhancements.allowed", false)?,
         lease_soft_limit_ms: milliseconds(conf, "ozone.om.lease.soft.limit", 60)?,
         supergroup: supergroup(conf, &default.supergroup)?,
+        modes_restrict: conf.boolean("dfs.permissions.enabled", true)?,
         protected: protected_directories(conf)?,
         ..default
     };

@@ -154,6 +154,7 @@ async fn start_server(
         own_thread: true,
         waits_for_space: true,
         tls,
+        trusted: settings.audience.clone(),
         cluster_id: Some(cluster_id.to_owned()),
         gather_max: GATHER_MAX,
         ..RaftSettings::new(id, vec![settings.ratis_directory.clone()])

@@ -276,7 +276,7 @@ impl Service {
     }
 }
 
-fn is_trusted_proxy(context: &CallContext) -> bool {
+pub(crate) fn is_trusted_proxy(context: &CallContext) -> bool {
     context.real_user.is_some() && context.proof.is_own()
 }
 

@@ -14,6 +14,9 @@ use crate::{audit, endpoint};
 const PREFIX: &str = "ranger.plugin.ozone.";
 const ADMIN_CLIENTS: [&str; 2] = ["RangerAdminRESTClient", "RangerAdminJersey2RESTClient"];
 
+/// The plugin of Cloudera's distribution checks subdirectories with either value of this key.
+const SUBTREES: &str = "optimized.subaccesspath.enabled";
+
 /// The switches below [`PREFIX`] that change decisions and are not supported, each with what it asks for.
 const UNSUPPORTED_SWITCHES: [(&str, &str); 10] = [
     ("use.rangerGroups", "groups from Ranger's user store"),
@@ -29,7 +32,7 @@ const UNSUPPORTED_SWITCHES: [(&str, &str); 10] = [
 ];
 
 /// The other keys below [`PREFIX`] that are read.
-const READ_KEYS: [&str; 19] = [
+const READ_KEYS: [&str; 20] = [
     "access.cluster.name",
     "ambari.cluster.name",
     "audit.exclude.groups",
@@ -38,6 +41,7 @@ const READ_KEYS: [&str; 19] = [
     "chained.services",
     "forceNonKerberos",
     "forceSecureEndpointAccess",
+    SUBTREES,
     "policy.cache.dir",
     "policy.pollIntervalMs",
     "policy.rest.client.password",
@@ -69,6 +73,8 @@ pub struct Settings {
     pub(crate) cluster: String,
     /// `super.users` and `super.groups`.
     pub superusers: Principals,
+    /// Whether `optimized.subaccesspath.enabled` is set.
+    pub checks_subtrees: bool,
     /// `audit.exclude.users`, `groups` and `roles`.
     pub(crate) unaudited: Principals,
     pub(crate) audit: audit::Settings,
@@ -254,6 +260,7 @@ impl Settings {
             read_timeout: files.millis(&key("policy.rest.client.read.timeoutMs"), 30_000)?,
             cache_directory: files.text("policy.cache.dir")?.map(PathBuf::from),
             cluster: cluster.unwrap_or_default(),
+            checks_subtrees: files.text(SUBTREES)?.is_some(),
             superusers: files.principals("super", false)?,
             unaudited: files.principals("audit.exclude", true)?,
             audit,

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::audit::Outcome;
+use crate::definition::LEVELS;
 use crate::pattern::Tokens;
 use crate::policies::{PolicyList, TagService};
 use crate::policy::{Effect, Policy, Question};
@@ -158,6 +159,14 @@ impl Engine {
     pub fn unsupported(&self) -> Vec<Unsupported> {
         let of_tags = self.known_tags().into_iter().flat_map(|tags| &tags.unsupported);
         self.policies.unsupported.iter().chain(of_tags).cloned().collect()
+    }
+
+    /// The policies that deny something on a part of a bucket's keys, which renaming or deleting a parent directory would pass.
+    pub fn denies_on_keys(&self) -> Vec<&PolicyRef> {
+        let policies = self.policies.zones.all().flat_map(|zone| &zone.policies.ordered);
+        let names_keys =
+            |policy: &Policy| policy.resources.iter().any(|it| it.depth() == LEVELS.len());
+        policies.filter(|it| it.rank.can_deny && names_keys(it)).map(|it| &it.reference).collect()
     }
 
     /// The roles that policies name, and whose members are not known.

@@ -78,6 +78,11 @@ impl Pattern {
         self.pieces.as_ref().map_or(Truth::Unknown, |it| self.glob(it, name, tokens).into())
     }
 
+    /// Whether it names only the end of the last part of a name.
+    pub fn is_ending(&self) -> bool {
+        matches!(self.pieces.as_deref(), Some([Piece::AnyRun, Piece::Text(end)]) if !end.contains('/'))
+    }
+
     /// `Yes` if all names with this prefix match, and `No` if none does.
     pub fn matches_all_with(&self, prefix: &str, tokens: Tokens<'_>) -> Truth {
         let Some(pieces) = &self.pieces else {

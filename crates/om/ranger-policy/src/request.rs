@@ -66,6 +66,8 @@ pub enum Resource<'a> {
     Key(&'a str, &'a str, &'a str),
     /// Every possible key with a prefix. It is allowed only if each of them would be.
     KeysWithPrefix(&'a str, &'a str, &'a str),
+    /// As [`Self::KeysWithPrefix`], without the values such as `*.key`, which match a key in whichever directory it is.
+    MovedKeys(&'a str, &'a str, &'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -90,9 +92,9 @@ impl<'a> Resource<'a> {
         let names = match self {
             Self::Volume(volume) => [Some(volume), None, None],
             Self::Bucket(volume, bucket) => [Some(volume), Some(bucket), None],
-            Self::Key(volume, bucket, key) | Self::KeysWithPrefix(volume, bucket, key) => {
-                [volume, bucket, key].map(Some)
-            }
+            Self::Key(volume, bucket, key)
+            | Self::KeysWithPrefix(volume, bucket, key)
+            | Self::MovedKeys(volume, bucket, key) => [volume, bucket, key].map(Some),
         };
         names.into_iter().flatten()
     }
@@ -105,7 +107,8 @@ impl fmt::Display for Resource<'_> {
             Self::Volume(volume) => f.write_str(volume),
             Self::Bucket(volume, bucket) => write!(f, "{volume}/{bucket}"),
             Self::Key(volume, bucket, key) => write!(f, "{volume}/{bucket}/{key}"),
-            Self::KeysWithPrefix(volume, bucket, prefix) => {
+            Self::KeysWithPrefix(volume, bucket, prefix)
+            | Self::MovedKeys(volume, bucket, prefix) => {
                 write!(f, "{volume}/{bucket}/{prefix}*")
             }
         }

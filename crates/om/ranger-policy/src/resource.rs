@@ -16,13 +16,16 @@ pub(crate) struct Path<'a> {
     pub names: SmallVec<[Cow<'a, str>; 3]>,
     /// The last name stands for all names that begin with it.
     pub is_prefix: bool,
+    /// See [`Resource::MovedKeys`].
+    is_moved: bool,
     pub tokens: Tokens<'a>,
 }
 
 impl<'a> Path<'a> {
     pub fn new(resource: Resource<'a>, definition: &Definition, tokens: Tokens<'a>) -> Self {
-        let is_prefix = matches!(resource, Resource::KeysWithPrefix(..));
-        Self { is_prefix, ..Self::of_names(resource.names(), definition, tokens) }
+        let is_moved = matches!(resource, Resource::MovedKeys(..));
+        let is_prefix = is_moved || matches!(resource, Resource::KeysWithPrefix(..));
+        Self { is_prefix, is_moved, ..Self::of_names(resource.names(), definition, tokens) }
     }
 
     pub fn of_names(
@@ -33,7 +36,7 @@ impl<'a> Path<'a> {
         let names = names.into_iter().zip(&definition.levels).map(|(name, (_, matching))| {
             if matching.ignores_case { fold(name) } else { Cow::Borrowed(name) }
         });
-        Self { names: names.collect(), is_prefix: false, tokens }
+        Self { names: names.collect(), is_prefix: false, is_moved: false, tokens }
     }
 }
 
@@ -65,10 +68,13 @@ impl Level {
         self.patterns.is_empty()
     }
 
-    fn matches(&self, name: &str, is_prefix: bool, tokens: Tokens<'_>) -> Truth {
+    fn matches(&self, name: &str, is_prefix: bool, path: &Path<'_>) -> Truth {
+        let (tokens, counts) = (path.tokens, |it: &&Pattern| !(path.is_moved && it.is_ending()));
         let is_named = match name {
             _ if self.is_any() => Truth::Yes,
-            _ if is_prefix => Truth::any(&self.patterns, |it| it.matches_all_with(name, tokens)),
+            _ if is_prefix => Truth::any(self.patterns.iter().filter(counts), |it| {
+                it.matches_all_with(name, tokens)
+            }),
             // Ranger reads these as a request for all names, which no list includes or excludes.
             "" | "*" => return Truth::No,
             _ => Truth::any(&self.patterns, |it| it.matches(name, tokens)),
@@ -137,7 +143,7 @@ impl Resources {
     pub fn agree_with(&self, path: &Path<'_>) -> Truth {
         let agrees = |(depth, level): (usize, &Level)| match path.names.get(depth) {
             Some(name) => {
-                level.matches(name, path.is_prefix && depth + 1 == path.names.len(), path.tokens)
+                level.matches(name, path.is_prefix && depth + 1 == path.names.len(), path)
             }
             None => (!(level.is_any() && level.is_excluding)).into(),
         };

@@ -171,8 +171,18 @@ impl OzoneFileSystem {
     /// Returns this file system for one job of several steps; see [`OzoneClient::for_job`].
     #[must_use]
     pub fn for_job(&self) -> Self {
+        self.through(self.client.for_job())
+    }
+
+    /// Returns this file system for a gateway's client; see [`OzoneClient::for_client_at`].
+    #[must_use]
+    pub fn for_client_at(&self, address: std::net::IpAddr) -> Self {
+        self.through(self.client.clone().for_client_at(Some(address)))
+    }
+
+    fn through(&self, client: OzoneClient) -> Self {
         Self {
-            client: self.client.for_job(),
+            client,
             view: self.view.clone(),
             settings: self.settings.clone(),
             umask: self.umask,

@@ -1,10 +1,10 @@
-//! The owners, groups and modes of FILE_SYSTEM_OPTIMIZED buckets. Unless a bucket enforces them, `ofs://` ignores them as Java's does.
+//! The owners, groups and modes of FILE_SYSTEM_OPTIMIZED buckets. Unless a bucket enforces them, `ofs://` shows 777 and 666 as Java's does.
 
 use std::collections::BTreeMap;
 
 use hdds_types::ReplicationConfig;
 use om_proto::inode::{Action, Change, Location, Owner, Permission, Umask, property};
-use om_proto::{BucketLayoutProto, KeyInfo};
+use om_proto::{BucketLayoutProto, KeyInfo, Status};
 use ozone_config::Configuration;
 
 use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath};
@@ -63,8 +63,11 @@ impl OzoneClient {
 
 /// The stored permission of a key, or of the root, if the bucket enforces it.
 pub(super) fn enforced(bucket: &Bucket, key: Option<&KeyInfo>) -> Option<String> {
+    bucket.enforces_permissions().then(|| stored(bucket, key)).flatten()
+}
+
+fn stored(bucket: &Bucket, key: Option<&KeyInfo>) -> Option<String> {
     match key {
-        _ if !bucket.enforces_permissions() => None,
         Some(key) => key.metadata.iter().find(|it| it.key == property::PERMISSION)?.value.clone(),
         None => bucket.metadata.get(property::PERMISSION).cloned(),
     }
@@ -85,12 +88,36 @@ impl FileStatus {
 }
 
 impl OzoneFileSystem {
-    /// Sets the mode, if the bucket enforces permissions.
+    /// Sets the mode.
     ///
     /// # Errors
-    /// See [`FsError`].
+    /// See [`FsError`]. Outside FILE_SYSTEM_OPTIMIZED buckets, every mode that takes a right away is unsupported.
     pub async fn set_mode(&self, path: &str, mode: u16) -> Result<(), FsError> {
-        self.change_if_enforced(path, Action::SetMode(mode.into())).await
+        self.change_mode(path, |_| mode).await
+    }
+
+    /// As [`Self::set_mode`], for a mode that depends on the present one.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn change_mode(
+        &self,
+        path: &str,
+        change: impl FnOnce(u16) -> u16,
+    ) -> Result<(), FsError> {
+        let stored = self.restricting_permission(path).await?;
+        let old = match stored {
+            Some(stored) => Permission::parse(&stored).mode as u16,
+            None => self.status(path).await?.mode,
+        };
+        let new = change(old);
+        if let Some(TreePath { location, .. }) = self.tree_path(path, false).await? {
+            match self.change_at(&location, Action::SetMode(new.into())).await {
+                Err(error) if error.status() == Some(Status::NotSupportedOperation) => {}
+                stored => return stored,
+            }
+        }
+        self.check_unstored_mode(path, new).await
     }
 
     /// Sets the owner, the group or both, if the bucket enforces permissions.
@@ -115,6 +142,22 @@ impl OzoneFileSystem {
         else {
             return Ok(());
         };
+        self.change_at(&at, action).await
+    }
+
+    /// Checks a `chmod` of a path that cannot store a mode: it must take no right away.
+    pub async fn check_unstored_mode(&self, path: &str, mode: u16) -> Result<(), FsError> {
+        let shown = self.status(path).await?.mode;
+        if self.settings.expects_modes && shown & !mode != 0 {
+            return Err(FsError::Unsupported(format!(
+                "mode {mode:o} would not restrict {path}: modes need a bucket with the layout FILE_SYSTEM_OPTIMIZED, and Ozonide's Ozone \
+                 Manager. To ignore them, set dfs.permissions.enabled=false"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn change_at(&self, at: &Location, action: Action) -> Result<(), FsError> {
         if at.path.is_empty() {
             self.forget_bucket(&at.volume, &at.bucket);
         }
@@ -126,6 +169,19 @@ impl OzoneFileSystem {
 
     /// The text of a [`Permission`]; `None` if the path has no mode, or its bucket does not enforce permissions.
     pub async fn stored_permission(&self, path: &str) -> Result<Option<String>, FsError> {
+        self.permission_if(path, Bucket::enforces_permissions).await
+    }
+
+    /// As [`Self::stored_permission`], also in a bucket where modes only restrict.
+    pub async fn restricting_permission(&self, path: &str) -> Result<Option<String>, FsError> {
+        self.permission_if(path, |_| true).await
+    }
+
+    async fn permission_if(
+        &self,
+        path: &str,
+        counts: fn(&Bucket) -> bool,
+    ) -> Result<Option<String>, FsError> {
         let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
             return Ok(None);
         };
@@ -133,7 +189,8 @@ impl OzoneFileSystem {
             return Ok(None);
         }
         let bucket = self.bucket(&volume, &bucket).await?;
-        Ok(enforced(&bucket, self.stored_status(&bucket, &key).await?.key_info.as_ref()))
+        let key = self.stored_status(&bucket, &key).await?.key_info;
+        Ok(stored(&bucket, key.as_ref()).filter(|_| counts(&bucket)))
     }
 
     /// Resolves a path in a FILE_SYSTEM_OPTIMIZED bucket. Returns `None` for the root, a volume, and buckets of other layouts.

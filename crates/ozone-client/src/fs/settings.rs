@@ -28,6 +28,8 @@ pub struct FsSettings {
     pub trash_interval_ms: i64,
     /// How checksums of files are made (`ozone.client.checksum.combine.mode`).
     pub checksums: Combine,
+    /// Whether a `chmod` fails that would restrict a path which cannot store a mode (`dfs.permissions.enabled`).
+    pub expects_modes: bool,
 }
 
 impl Default for FsSettings {
@@ -40,6 +42,7 @@ impl Default for FsSettings {
             replication: None,
             trash_interval_ms: 0,
             checksums: Combine::default(),
+            expects_modes: true,
         }
     }
 }
@@ -71,6 +74,7 @@ impl FsSettings {
             )?,
             shared_tmp: conf.boolean("ozone.om.enable.ofs.shared.tmp.dir", defaults.shared_tmp)?,
             replication: of_file_systems(conf)?,
+            expects_modes: conf.boolean("dfs.permissions.enabled", true)?,
             // Truncate to whole milliseconds, as the Java client does.
             #[expect(clippy::cast_possible_truncation)]
             trash_interval_ms: (minutes * 60_000.0) as i64,

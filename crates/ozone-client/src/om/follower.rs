@@ -174,6 +174,7 @@ impl OmClient {
                     disk_request,
                     looks_up_buckets: false,
                     origin,
+                    client_address: None,
                     job,
                 };
                 if client.follower_serves().await {

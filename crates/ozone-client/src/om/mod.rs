@@ -11,6 +11,7 @@ mod time;
 
 use compile_once::compile_once;
 use hadoop_rpc::trace;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -126,6 +127,8 @@ pub struct OmClient {
     /// Whether this is a gateway's own client, which looks up buckets for the requests of the gateway's users.
     pub(crate) looks_up_buckets: bool,
     origin: Option<CallOrigin>,
+    /// The address of the client for whom a gateway sends the requests.
+    pub(crate) client_address: Option<IpAddr>,
     job: Option<Arc<Job>>,
 }
 
@@ -213,6 +216,7 @@ impl OmClient {
             disk_request: None,
             looks_up_buckets: false,
             origin: None,
+            client_address: None,
             job: self.job.clone(),
         }
     }
@@ -292,6 +296,7 @@ impl OmClient {
             disk_request: None,
             looks_up_buckets: false,
             origin: None,
+            client_address: None,
             job: None,
         })
     }
@@ -433,6 +438,9 @@ impl OmClient {
         request.version = Some(CLIENT_VERSION);
         if let Some(caller) = &self.s3 {
             request.s3_authentication = Some(Box::new(S3Authentication::clone(caller)));
+        }
+        if let Some(address) = self.client_address {
+            request.user_info.get_or_insert_default().remote_address = Some(address.to_string());
         }
         // Signed requests go to the leader, because Java OMs lose the signer's identity on follower
         // reads.

@@ -18,6 +18,7 @@ mod site;
 mod trial;
 mod welcome;
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -127,6 +128,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
         asked.set(secure::ADMINISTRATORS, secure::administrators(&ozone_client::user::current()));
     }
     environment.configure(&mut asked)?;
+    let needs_keys = trust_only_this_machine(&mut asked)?;
     Daemon::ALL.iter().try_for_each(|daemon| asked.reject_unsupported_security(*daemon))?;
     crate::daemon::report_guards(&mut asked, &["scm", "om", "datanode", "s3g", "hdfs", "httpfs"])?;
     limits::raise();
@@ -148,7 +150,11 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
                 Err(asked) => return Ok(ExitCode::from(asked.exit_code)),
             }
         };
-        let ended = match Box::pin(stop.before(open(&cluster, &args, manifest, started))).await {
+        let ended = match Box::pin(
+            stop.before(open(&cluster, &args, manifest, needs_keys, started)),
+        )
+        .await
+        {
             Ok(Ok(())) => tokio::select! {
                 _ = stop.requested() => Ok(ExitCode::SUCCESS),
                 () = control::serve(&cluster) => Ok(ExitCode::SUCCESS),
@@ -172,6 +178,16 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
     ended
 }
 
+/// Sets the trusted networks, unless the user has. Returns whether S3 was opened to other machines nevertheless, as in a container.
+fn trust_only_this_machine(asked: &mut Configuration) -> anyhow::Result<bool> {
+    if !asked.trusted_networks()?.is_empty() {
+        return Ok(false);
+    }
+    asked.set("ozonide.trusted.networks", "127.0.0.1");
+    let host = asked.get("ozone.s3g.http-bind-host")?.and_then(|host| host.parse::<IpAddr>().ok());
+    Ok(host.is_some_and(|host| host.is_unspecified()))
+}
+
 fn switch(member: &MemberArgs, verb: &str) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     println!("{}", runtime.block_on(control::ask(member, verb))?);
@@ -183,10 +199,15 @@ async fn open(
     cluster: &LocalCluster,
     args: &RunArgs,
     manifest: Option<Manifest>,
+    needs_keys: bool,
     started: Instant,
 ) -> anyhow::Result<()> {
     cluster.ready(Duration::from_secs(args.startup_timeout)).await?;
-    crate::first_guards::store(cluster.gateway_configuration()).await?;
+    crate::first_guards::store(
+        cluster.gateway_configuration(),
+        needs_keys && cluster.keys().is_none(),
+    )
+    .await?;
     cluster.exchange_guards(Duration::from_secs(args.startup_timeout)).await?;
     if let Some(manifest) = manifest {
         crate::entrypoint::apply(&manifest, cluster.gateway_configuration()).await?;

@@ -70,7 +70,7 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
             println!("  ozone -D {KEY_FILE}={} keys give alice -o alice.keys", quoted(&keys));
         }
         (None, Some(host)) => println!(
-            "Any client that reaches {host} can read and delete everything, unless you add --secure."
+            "Other machines can use {host} only with --secure, or with -D ozonide.trusted.networks=NETWORK/BITS, which may then do everything."
         ),
         (None, None) => {}
     }

@@ -174,10 +174,12 @@ pub struct SetEncryptionKeyArgs {
 /// Subcommands of `permissions`.
 #[derive(Subcommand, Debug)]
 pub enum PermissionsCommand {
-    /// Let modes decide, for all files and directories that have one
+    /// Let modes grant access too, for all files and directories that have one
     Enable(AddressArg),
-    /// Return to Ozone's ACLs; the modes stay stored
+    /// Return to Ozone's ACLs; the modes stay, and only restrict
     Disable(AddressArg),
+    /// List the files and directories whose mode keeps somebody out
+    List(AddressArg),
 }
 
 /// Options of `update`.
@@ -216,7 +218,7 @@ pub fn run(session: &Session, command: BucketCommand) -> Result<(), Failure> {
     }
 }
 
-fn open(session: &Session, at: &AddressArg) -> Result<(OzoneClient, Address), Failure> {
+pub(super) fn open(session: &Session, at: &AddressArg) -> Result<(OzoneClient, Address), Failure> {
     let address = session.address(&at.address, Kind::Bucket, 0)?;
     Ok((session.client(&address)?, address))
 }
@@ -380,9 +382,12 @@ fn set_encryption_key(session: &Session, args: &SetEncryptionKeyArgs) -> Result<
 }
 
 fn permissions(session: &Session, command: &PermissionsCommand) -> Result<(), Failure> {
-    let (PermissionsCommand::Enable(at) | PermissionsCommand::Disable(at)) = command;
-    let ((client, address), is_enforced) =
-        (open(session, at)?, matches!(command, PermissionsCommand::Enable(_)));
+    let (at, is_enforced) = match command {
+        PermissionsCommand::Enable(at) => (at, true),
+        PermissionsCommand::Disable(at) => (at, false),
+        PermissionsCommand::List(at) => return super::modes::list(session, at),
+    };
+    let (client, address) = open(session, at)?;
     session.block_on(async {
         Ok(client.enforce_permissions(&address.volume, &address.bucket, is_enforced).await?)
     })

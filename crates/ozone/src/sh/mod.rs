@@ -10,6 +10,7 @@ pub mod acl;
 pub mod bucket;
 pub mod convert;
 pub mod key;
+mod modes;
 pub mod options;
 pub mod snapshot;
 pub mod token;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use compile_once::compile_once;
 use futures_util::future::BoxFuture;
-use ozone_transport::{Addressee, Dialer, Peers};
+use ozone_transport::{Addressee, Dialer};
 use parking_lot::{Mutex, RwLock};
 use ratis::Channels;
 use ratis::exception::Exception;
 use ratis::peer::AdminClient;
-use ratis::server::{Addresses, Limits, PEER_USER_TIMEOUT, Services};
+use ratis::server::{Access, Addresses, Limits, PEER_USER_TIMEOUT, Services};
 use ratis_core::{Millis, PeerId, Role, TermIndex};
 use ratis_log::{Disk, Workload};
 use ratis_proto::common::{RaftPeerProto, ReplicationLevel};
@@ -129,7 +129,7 @@ impl MultiRaft {
             return Err(StartError::Storage { path, message });
         }
         let tls = settings.tls.clone();
-        let dialer = match tls.as_ref().map(|tls| tls.client(Peers::Daemons)).transpose() {
+        let dialer = match tls.as_ref().map(|tls| tls.client(settings.peers)).transpose() {
             Ok(tls) => tls.map(Dialer::secure).unwrap_or_default(),
             Err(error) => {
                 let (address, source) = (settings.server_address, std::io::Error::other(error));
@@ -162,8 +162,10 @@ impl MultiRaft {
             admin: settings.admin_address,
         };
         let limits = Limits { message_bytes_max: settings.message_bytes_max };
+        let (trusted, clients) = (settings.trusted.clone(), settings.clients.clone());
+        let access = Access { tls, peers: settings.peers, trusted, clients };
         let services =
-            match Services::start(addresses, limits, tls.as_ref(), cluster, engine.clone()).await {
+            match Services::start(addresses, limits, &access, cluster, engine.clone()).await {
                 Ok(services) => services,
                 Err((address, source)) => {
                     engine.stop().await;

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ozone_transport::Credentials;
+use ozone_transport::{Audience, Credentials, Peers};
 use ratis_core::PeerId;
 
 /// Settings of the engine, filled from the `*.ratis.*` keys of its user.
@@ -18,6 +18,12 @@ pub struct RaftSettings {
     /// TLS credentials for all services. If set, callers of the server and admin services need a
     /// certificate too.
     pub tls: Option<Credentials>,
+    /// Whose certificates count as those of peers.
+    pub peers: Peers,
+    /// Who may connect as a peer or administrator while there is no TLS.
+    pub trusted: Audience,
+    /// Who may connect to [`Self::client_address`].
+    pub clients: Audience,
     /// If set, peers of another cluster are rejected. The OMs of two clusters may have equal group
     /// and peer ids.
     pub cluster_id: Option<String>,
@@ -117,6 +123,9 @@ impl RaftSettings {
             id,
             server_address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             tls: None,
+            peers: Peers::Members,
+            trusted: Audience::default(),
+            clients: Audience::default(),
             cluster_id: None,
             client_address: None,
             admin_address: None,

@@ -209,11 +209,45 @@ impl Identities<'_> {
         self.change(Action::Detach(Attachment::new(policy, holder))).await
     }
 
+    /// Makes a change of a user who may be known only by their Kerberos principal or key file.
+    async fn change_user(self, action: Action) -> Result<(), ClientError> {
+        self.submit(Change { action: Some(action), creates_user: true, ..Change::default() }).await
+    }
+
+    /// Creates a user with the access key of their name. Only if the user `inherits` may the name have had rights before.
+    pub async fn add_user(self, name: &str, inherits: bool) -> Result<S3Secret, ClientError> {
+        let user = User { name: name.to_owned(), inherits, ..User::default() };
+        let change = Change {
+            action: Some(Action::CreateUser(user)),
+            updates: inherits,
+            ..Change::default()
+        };
+        match self.submit(change).await {
+            Err(error) if !is_unsupported(&error) => Err(error),
+            _ => self.0.get_s3_secret(name).await,
+        }
+    }
+
     /// Disables or enables a user, with all their keys, sessions and logins.
     pub async fn set_disabled(self, user: &str, is_disabled: bool) -> Result<(), ClientError> {
         let (name, is_disabled) = (user.to_owned(), Some(is_disabled));
-        self.change(Action::UpdateUser(UserChange { name, is_disabled, ..UserChange::default() }))
-            .await
+        self.change_user(Action::UpdateUser(UserChange {
+            name,
+            is_disabled,
+            ..UserChange::default()
+        }))
+        .await
+    }
+
+    /// Invalidates the key files, delegation tokens and sessions that a user has got so far.
+    pub async fn revoke_logins(self, user: &str) -> Result<(), ClientError> {
+        let change = UserChange {
+            name: user.to_owned(),
+            revokes_logins: true,
+            ends_sessions: true,
+            ..UserChange::default()
+        };
+        self.change_user(Action::UpdateUser(change)).await
     }
 
     /// Permanently invalidates a user's temporary credentials. The access keys stay valid.
@@ -250,14 +284,23 @@ impl Identities<'_> {
         self.0.set_s3_secret(user, &hex::encode(random()?)).await
     }
 
-    /// Removes a user with their keys, policies and groups, which a later user of this name must not inherit.
+    /// Removes a user with their keys, policies and groups, and locks the name out. A short name stands for all of the user's principals.
     ///
-    /// Returns the user's other Kerberos names that still exist. The policies and groups apply to those names too, so the first of them takes them over.
+    /// If `user` is one principal of several, returns the others. The policies and groups apply to those too, so the first takes them over.
     pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
         let short = |name: &str| self.0.standing_for(name).user().to_owned();
         let others = self.0.all_s3_identities(false).await?.into_iter().map(|it| it.name);
         let others: Vec<_> =
             others.filter(|name| name != user && short(name) == short(user)).collect();
+        if short(user) == user && !others.is_empty() {
+            for name in &others {
+                self.remove_with_policies(name).await?;
+            }
+            return match self.remove_with_policies(user).await {
+                Err(error) if error.status() != Some(Status::AccessIdNotFound) => Err(error),
+                _ => Ok(Vec::new()),
+            };
+        }
         if let Some(successor) = others.first() {
             self.copy_policies(user, successor).await?;
         }
@@ -300,17 +343,9 @@ impl Identities<'_> {
     }
 
     async fn remove_with_policies(self, user: &str) -> Result<(), ClientError> {
-        match self.change(Action::DeleteUser(user.to_owned())).await {
-            // The separate requests below work on every OM, and need fewer permissions if the user has no policies.
+        match self.change_user(Action::DeleteUser(user.to_owned())).await {
+            // The separate requests below work on every OM.
             Err(error) if is_unsupported(&error) => {}
-            Err(error) if error.status() == Some(Status::PermissionDenied) => {
-                // The separate requests would not remove the stored administrator, or a user who exists without keys, so those cases fail.
-                let guards = self.0.guards().await?.guards.unwrap_or_default();
-                let is_kept = |it: User| it.outlives_keys() || it.path.len() > 1;
-                if guards.administrator == user || self.record(user).await.is_ok_and(is_kept) {
-                    return Err(error);
-                }
-            }
             removed => return removed,
         }
         let (_, found) = self.0.s3_identity(user, SignFor::Text(String::new())).await?;

@@ -11,7 +11,7 @@ use futures_util::stream::{self, FuturesUnordered, Stream, StreamExt};
 use rustls::ServerConfig;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -35,8 +35,8 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 
 /// Returns the stream of connections to `listener`. Failed accepts are retried, because an error
 /// would stop the server from accepting until the process restarts.
-pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpStream>> + Send {
-    stream::unfold((Listener::new(listener), 0_u32), |(mut listener, mut failures)| async move {
+pub fn connections(listener: Listener) -> impl Stream<Item = io::Result<TcpStream>> + Send {
+    stream::unfold((listener, 0_u32), |(mut listener, mut failures)| async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
@@ -221,13 +221,16 @@ impl<S: Connected + AsyncRead> Connected for Connection<S> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[tokio::test]
     async fn an_idle_client_is_probed_after_a_minute() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let accepted = Box::pin(connections(listener)).next().await.unwrap().unwrap();
+        let accepted =
+            Box::pin(connections(Listener::unchecked(listener))).next().await.unwrap().unwrap();
         let socket = SockRef::from(&accepted);
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(60));

@@ -33,6 +33,22 @@ fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>)
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
+/// The role of a certificate's holder: `None` for an SCM, which alone gets a CA certificate, and otherwise the user in `USER@HOST`.
+fn role(der: &[u8]) -> Result<Option<String>, Error> {
+    let certificate = parse(der)?;
+    let name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+    let user = name.unwrap_or_default().split('@').next().unwrap_or_default();
+    Ok((!certificate.is_ca()).then(|| user.to_owned()))
+}
+
+/// Checks that a peer's certificate is of the same kind of daemon as the own one.
+///
+/// # Errors
+/// It is of another kind.
+pub(crate) fn check_role(peer: &[u8], own: &[u8]) -> Result<(), Error> {
+    if role(peer)? == role(own)? { Ok(()) } else { Err(CertificateError::InvalidPurpose.into()) }
+}
+
 /// Checks that `end` is one of `roots`, or chains to one through the intermediates in `between`.
 ///
 /// # Errors

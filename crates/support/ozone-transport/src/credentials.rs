@@ -27,6 +27,8 @@ pub enum Peers {
     /// Mutual TLS between daemons: both sides present a certificate, and names are not checked
     /// against SCM-issued ones.
     Daemons,
+    /// As [`Self::Daemons`], between the members of one service: the peer's certificate must have the role of the own one.
+    Members,
     /// Server-only TLS: the server accepts any client, and the client verifies the server's host
     /// name.
     Anybody,
@@ -117,7 +119,7 @@ impl Credentials {
         let versions = ServerConfig::builder_with_provider(verifier.provider.clone())
             .with_protocol_versions(versions)?;
         let verified = match peers {
-            Peers::Daemons => versions.with_client_cert_verifier(verifier.clone()),
+            Peers::Daemons | Peers::Members => versions.with_client_cert_verifier(verifier.clone()),
             Peers::Anybody => versions.with_no_client_auth(),
         };
         let mut config = verified.with_cert_resolver(verifier);
@@ -136,7 +138,7 @@ impl Credentials {
             .dangerous()
             .with_custom_certificate_verifier(verifier.clone());
         let mut config = match peers {
-            Peers::Daemons => verified.with_client_cert_resolver(verifier),
+            Peers::Daemons | Peers::Members => verified.with_client_cert_resolver(verifier),
             Peers::Anybody => verified.with_no_client_auth(),
         };
         config.alpn_protocols = vec![ALPN.to_vec()];
@@ -168,6 +170,10 @@ impl PeerVerifier {
                 .map_or_else(|| store.verify_client(peer), |it| store.verify_server(peer, it));
         }
         chain::check(peer.end, peer.intermediates, &held.roots, peer.now)?;
+        if self.peers == Peers::Members {
+            let own = held.own.as_ref().ok_or(Error::NoCertificatesPresented)?;
+            chain::check_role(peer.end, own.end_entity_cert()?)?;
+        }
         match name.filter(|_| self.peers == Peers::Anybody) {
             Some(name) => verify_server_name(&ParsedCertificate::try_from(peer.end)?, name),
             None => Ok(()),

@@ -13,6 +13,8 @@ use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::sleep;
 
+use crate::Audience;
+
 /// How often the host name of a port is resolved again.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 /// How often a waiting connection looks for a free file descriptor.
@@ -30,6 +32,15 @@ pub fn follow_host(host: &str, ip: IpAddr) {
     if !is_literal && name.parse::<IpAddr>().is_err() && !ip.is_loopback() && !ip.is_unspecified() {
         HOSTS.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, name.to_owned());
     }
+}
+
+/// Where a port listens whose address names `host`, if no bind host is set. That is everywhere, since the name may be that of a load balancer,
+/// unless it is written as loopback.
+pub fn default_bind_host(host: &str) -> &str {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_loopback =
+        host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback());
+    if is_loopback { host } else { "0.0.0.0" }
 }
 
 /// The file descriptors that accepted connections may use: three quarters of the process's limit. A Raft log or a database that
@@ -66,6 +77,7 @@ pub struct Listener {
     moved: Option<TcpListener>,
     host: Option<String>,
     next_move: BoxFuture<'static, Move>,
+    audience: Audience,
     published: Option<BoundAddress>,
     /// An accepted connection that waits for a descriptor below [`connections_max`]. Further connections wait in the kernel.
     waiting: Option<(std::net::TcpStream, SocketAddr)>,
@@ -73,12 +85,47 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Takes over a bound socket; see [`follow_host`].
-    pub fn new(first: TcpListener) -> Self {
+    /// Takes over a bound socket; see [`follow_host`]. The connections of clients outside `audience` are closed.
+    ///
+    /// # Errors
+    /// See [`Audience::check`].
+    pub fn new(first: TcpListener, audience: Audience) -> io::Result<Self> {
+        audience.check(first.local_addr()?)?;
+        Ok(Self { audience, ..Self::unchecked(first) })
+    }
+
+    /// For a server that applies an [`Audience`] itself, because it tells clients why they are rejected, or has pages for everybody.
+    pub fn unchecked(first: TcpListener) -> Self {
         let hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
         let host = first.local_addr().ok().and_then(|address| hosts.get(&address.ip()).cloned());
         let next_move = next_move(host.clone(), &first, None);
-        Self { first, moved: None, host, next_move, published: None, waiting: None, warned: None }
+        let audience = Audience::anybody();
+        Self {
+            first,
+            moved: None,
+            host,
+            next_move,
+            audience,
+            published: None,
+            waiting: None,
+            warned: None,
+        }
+    }
+
+    /// The address at which the port was opened.
+    ///
+    /// # Errors
+    /// As [`TcpListener::local_addr`].
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.first.local_addr()
+    }
+
+    fn is_warning_due(&mut self) -> bool {
+        let is_due = self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            self.warned = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Makes the listener store each new address in `address`.
@@ -103,11 +150,17 @@ impl Listener {
                 continue;
             }
             let (stream, remote) = self.accept_anywhere().await?;
+            if !self.audience.admits(&stream, remote.ip()) {
+                if self.is_warning_due() {
+                    let port = self.local_addr()?.port();
+                    tracing::warn!(port, "{}", Audience::denial(remote.ip()));
+                }
+                continue;
+            }
             if is_unreserved(&stream) {
                 return Ok((stream, remote));
             }
-            if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                self.warned = Some(Instant::now());
+            if self.is_warning_due() {
                 tracing::warn!(%remote, "too many open files, so new connections wait; raise ulimit -n or LimitNOFILE");
             }
             self.waiting = Some((stream.into_std()?, remote));

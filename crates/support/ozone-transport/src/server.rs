@@ -50,7 +50,9 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         client.write_all(&backlog).await.unwrap();
         let router = server.add_routes(Routes::default());
-        tokio::spawn(router.serve_with_incoming(crate::connections(listener)));
+        tokio::spawn(
+            router.serve_with_incoming(crate::connections(crate::Listener::unchecked(listener))),
+        );
         let mut header = [0; 9];
         while client.read_exact(&mut header).await.is_ok() {
             if let PING | GOAWAY = header[3] {

@@ -48,7 +48,10 @@ async fn meet(server: &Credentials, peers: Peers, client: Arc<ClientConfig>) -> 
     let address = listener.local_addr().unwrap();
     let tls = Some(server.server(peers).unwrap());
     let serving = tokio::spawn(async move {
-        let mut accepted = Box::pin(protect(Box::pin(connections(listener)), tls));
+        let mut accepted = Box::pin(protect(
+            Box::pin(connections(ozone_transport::Listener::unchecked(listener))),
+            tls,
+        ));
         while let Some(Ok(mut stream)) = accepted.next().await {
             assert!(matches!(stream, Connection::Tls(_)));
             let byte = stream.read_u8().await.unwrap();
@@ -82,7 +85,10 @@ async fn data_of_odd_lengths_travels_whole() {
         let (mut reader, mut writer) = tokio::io::split(stream);
         tokio::io::copy(&mut reader, &mut writer).await
     });
-    let mut accepted = Box::pin(protect(Box::pin(connections(listener)), tls));
+    let mut accepted = Box::pin(protect(
+        Box::pin(connections(ozone_transport::Listener::unchecked(listener))),
+        tls,
+    ));
     let stream = accepted.next().await.unwrap().unwrap();
     let (mut reader, mut writer) = tokio::io::split(stream);
     let parts: Vec<Vec<u8>> = [9, 0, 2048, 1, 70_001, 2047, 300_000, 5, 2049]

@@ -103,6 +103,7 @@ impl Servers {
             address: None,
             intent: om_core::command::Intent::Request,
             policies_evaluated: false,
+            issued: None,
             rules: &self.rules,
             groups: &NoGroups,
             now,

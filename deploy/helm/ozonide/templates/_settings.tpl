@@ -1,7 +1,9 @@
 {{/* The chart's own keys of ozone-site.xml. The value `settings` overrides them. */}}
 {{- define "ozonide.settings" -}}
 hdds.datanode.volume.min.free.space: 1GB
-ozonide.recon.anonymous.enabled: false
+{{- with .Values.security.trustedNetworks }}
+ozonide.trusted.networks: {{ join "," . | quote }}
+{{- end }}
 ozonide.http.allowed.hosts: {{ list (include "ozonide.host" (list . "console")) .Values.console.ingress.host | compact | join "," }}
 {{- with .Values.s3.ingress }}
 ozonide.recon.s3.public.url: {{ if .host }}http{{ if .tlsSecret }}s{{ end }}://{{ .host }}{{ else }}http://127.0.0.1:9878{{ end }}

@@ -8,6 +8,9 @@
 {{- if and .Values.hdfs.replicas .Values.security.enabled }}
 {{- fail "hdfs.replicas needs security.enabled=false: HDFS clients cannot log in with key files" }}
 {{- end }}
+{{- if and (eq .Values.size "ha") (not .Values.security.enabled) (not .Values.security.trustedNetworks) }}
+{{- fail "security.enabled=false needs security.trustedNetworks: the network of the pods, which may then read and change all data" }}
+{{- end }}
 {{- if and .Values.nbd.enabled (not .Values.nbd.tlsSecret) }}
 {{- fail "nbd.enabled needs nbd.tlsSecret: NBD clients log in with certificates" }}
 {{- end }}

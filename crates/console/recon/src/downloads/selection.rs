@@ -128,7 +128,7 @@ impl Source {
     /// Sends a GET, and returns the response whatever its status.
     pub async fn send(&self, target: &Target, headers: HeaderMap) -> Reply {
         let credentials = self.logins.credentials(&self.request).await?;
-        let gateway = self.logins.gateway(&self.request);
+        let gateway = &self.logins.gateway(&self.request);
         let sent = gateway.send(&credentials, Method::GET, target, headers, Body::empty());
         Ok(tokio::time::timeout(STALL_TIMEOUT, sent).await.map_err(|_| relay::timed_out())??)
     }

@@ -18,7 +18,8 @@ use om_proto::rejections::is_unknown_request_type;
 use ozone_config::Configuration;
 use ozone_http::axum::http::request::Parts;
 use ozone_http::axum::http::{HeaderMap, StatusCode};
-use ozone_http::{HttpSettings, OverTls};
+use ozone_http::strangers::Stranger;
+use ozone_http::{HttpSettings, OverTls, Remote};
 use parking_lot::Mutex;
 use s3_identities::{Identities, is_unsupported, new_key, times};
 use tokio::sync::OnceCell;
@@ -29,7 +30,7 @@ use self::sso::Need;
 pub use self::sts::{Holder, is_revoked};
 use crate::access::Visitor;
 use crate::cluster::Cluster;
-use crate::gateway::{Credentials, Gateway};
+use crate::gateway::{Credentials, Gateway, Visit};
 use crate::manager::{KeyStatus, ask};
 use crate::reply::Failure;
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
@@ -88,9 +89,14 @@ impl Logins {
 
     /// Returns the gateway's port for a request. It has TLS exactly if the browser uses TLS, so that `aws:SecureTransport` reflects the
     /// visitor's connection.
-    pub fn gateway(&self, request: &Parts) -> &Gateway {
+    pub fn gateway(&self, request: &Parts) -> Gateway {
         let has_tls = request.extensions.get::<OverTls>().is_some();
-        self.secure.as_ref().filter(|_| has_tls).unwrap_or(&self.plain)
+        let visit = request.extensions.get().map(|Remote(address)| Visit {
+            address: *address,
+            is_stranger: request.extensions.get::<Stranger>().is_some(),
+            cluster: Arc::clone(&self.cluster),
+        });
+        self.secure.as_ref().filter(|_| has_tls).unwrap_or(&self.plain).during(visit)
     }
 
     pub fn get(&self, headers: &HeaderMap) -> Option<Arc<Login>> {
@@ -116,19 +122,21 @@ impl Logins {
                 // The login is checked regularly, because the key stays valid at the gateway when its user's sessions are ended.
                 let (asked, last) = (Instant::now(), *proven.lock());
                 if asked.duration_since(last) >= PROOF_LIFETIME {
-                    let found = Box::pin(sts::identify(self.gateway(request), credentials)).await?;
+                    let found =
+                        Box::pin(sts::identify(&self.gateway(request), credentials)).await?;
                     found.filter(|it| it.continues(holder)).ok_or_else(|| self.revoke(request))?;
                     *proven.lock() = asked;
                 }
                 Ok(Arc::clone(credentials))
             }
             Some(Login::Principal(user, key)) => {
-                key.get_or_try_init(|| self.create_key(&user.principal)).await.cloned()
+                key.get_or_try_init(|| self.create_key(user)).await.cloned()
             }
             Some(Login::SingleSignOn(session)) => {
                 self.of_role(request, session, Need::Current).await
             }
             None if sessions::token(&request.headers) == GUEST
+                && request.extensions.get::<Stranger>().is_none()
                 && !self.cluster.checks_access_keys().await =>
             {
                 Ok(Arc::new(Credentials::new(
@@ -173,7 +181,9 @@ impl Logins {
             .ok_or_else(|| Failure::bad_request("single sign-on is not configured"))
     }
 
-    async fn create_key(&self, principal: &str) -> Result<Arc<Credentials>, Failure> {
+    async fn create_key(&self, user: &ozone_http::Visitor) -> Result<Arc<Credentials>, Failure> {
+        let principal = user.principal.as_str();
+        self.cluster.manager.check_key_file(user).await?;
         let client = self.cluster.manager.of(&Visitor(Some(principal.to_owned())))?;
         let key = AccessKey {
             is_for_login: true,
@@ -211,7 +221,7 @@ impl Logins {
                 Some(Holder { is_restricted, sessions_ended, ..first.clone() })
             }
             KeyStatus::Wrong => None,
-            KeyStatus::Unknown => sts::identify(self.gateway(request), credentials).await?,
+            KeyStatus::Unknown => sts::identify(&self.gateway(request), credentials).await?,
         };
         holder.filter(|it| it.continues(first)).ok_or_else(|| self.revoke(request))
     }
@@ -223,7 +233,7 @@ impl Logins {
         session: &sso::Session,
     ) -> Result<Option<Visitor>, Failure> {
         let credentials = self.credentials(request).await?;
-        sts::identify(self.gateway(request), &credentials)
+        sts::identify(&self.gateway(request), &credentials)
             .await?
             .ok_or_else(|| self.revoke(request))?;
         Ok(session.is_administrator().then_some(Visitor(self.provider()?.administrator.clone())))

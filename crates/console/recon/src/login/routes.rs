@@ -54,7 +54,7 @@ fn open(access: &Access, login: Login, proof: &str) -> Reply {
     // logging in to examine an outage of the Ozone Manager.
     tokio::spawn(async move {
         if let Login::Principal(user, key) = &*login {
-            drop(key.get_or_try_init(|| logins.create_key(&user.principal)).await);
+            drop(key.get_or_try_init(|| logins.create_key(user)).await);
         }
     });
     Ok(reply::json(&json!({ "token": token })))
@@ -79,7 +79,7 @@ async fn by_principal(State(access): State<Arc<Access>>, mut request: Parts) -> 
 
 async fn by_key(State(access): State<Arc<Access>>, request: Request) -> Reply {
     let (request, credentials) = read::<Credentials>(request, "accessKey and secret").await?;
-    let holder = sts::identify(access.logins.gateway(&request), &credentials).await?;
+    let holder = sts::identify(&access.logins.gateway(&request), &credentials).await?;
     let mut holder = holder.ok_or_else(|| {
         Failure(StatusCode::FORBIDDEN, "the access key or the secret is wrong".to_owned())
     })?;
@@ -99,7 +99,7 @@ async fn begin_sso(State(access): State<Arc<Access>>, request: Request) -> Reply
 async fn by_sso(State(access): State<Arc<Access>>, request: Request) -> Reply {
     let (request, callback) = read(request, "attempt, redirect, state and code").await?;
     let session =
-        Box::pin(access.logins.provider()?.log_in(access.logins.gateway(&request), &callback))
+        Box::pin(access.logins.provider()?.log_in(&access.logins.gateway(&request), &callback))
             .await?;
     let proof = format!("single sign-on with the role {}", session.role());
     open(&access, Login::SingleSignOn(session), &proof)

@@ -225,7 +225,8 @@ impl Protocol for NameNode {
         };
         let origin =
             AT_MOST_ONCE.contains(&method).then(|| origin(&context, method, &request)).flatten();
-        let mut namespace = self.shared.users.namespace(&context.user);
+        let mut namespace =
+            self.shared.users.namespace(&context.user).for_client_at(context.remote.ip());
         namespace.origin = origin;
         self.confirm_token(&context, &namespace).await?;
         let call = NamenodeCall { shared: &self.shared, context: &context, method, namespace };

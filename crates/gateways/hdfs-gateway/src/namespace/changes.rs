@@ -254,10 +254,14 @@ impl Namespace {
         self.change(path, Action::Truncate(length.try_into().map_err(negative)?)).await
     }
 
-    /// Serves `chmod` and `chown`. Jobs call them on whatever they create, so they succeed without effect where no mode can be stored.
+    /// Serves `chmod` and `chown`. Where no mode can be stored, they succeed without effect unless they would restrict.
     pub async fn set_permission(&self, path: &Path, action: Action) -> Result<()> {
-        or_else(self.change(path, action).await, || async { self.status(path).await.map(drop) })
-            .await
+        let mode = if let Action::SetMode(mode) = action { mode as u16 } else { 0o777 };
+        let unstored = || async {
+            self.status(path).await?;
+            Ok(self.fs.check_unstored_mode(&path.text, mode).await?)
+        };
+        or_else(self.change(path, action).await, unstored).await
     }
 
     /// Sets the modification and access times. A negative value leaves that time unchanged.

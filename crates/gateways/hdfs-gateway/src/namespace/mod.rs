@@ -58,6 +58,11 @@ impl Namespace {
         Self { fs: fs.into(), block_bytes, umask, origin: None, counts_children: false, support }
     }
 
+    /// For the calls of a client at `address`, which policies may restrict.
+    pub fn for_client_at(self, address: std::net::IpAddr) -> Self {
+        Self { fs: self.fs.for_client_at(address.to_canonical()).into(), ..self }
+    }
+
     pub fn user(&self) -> &str {
         self.fs.client().user()
     }

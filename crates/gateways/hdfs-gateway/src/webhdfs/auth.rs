@@ -51,7 +51,12 @@ impl Server {
     ) -> Result<Caller> {
         let has_ticket = visitor.is_some();
         let user = match (&self.users.tokens, visitor) {
-            (_, Some(visitor)) => visitor.name,
+            (_, Some(visitor)) => {
+                if let Some(issued) = visitor.key_issued_ms {
+                    self.users.namespace(&visitor.name).fs.client().check_key_file(issued).await?;
+                }
+                visitor.name
+            }
             (Some(tokens), None) => {
                 let token = decode(call.required("delegation")?)?;
                 let user = tokens.short_name(&tokens.verify(&token)?.owner);

@@ -125,6 +125,9 @@ impl Server {
         let call = WebHdfsRequest::parse(head.uri.path(), head.uri.query().unwrap_or_default())?;
         let caller = self.caller(&call, &head, visitor).await?;
         let mut namespace = self.users.namespace(&caller.user);
+        if let Some(ozone_http::Remote(address)) = head.extensions.get() {
+            namespace = namespace.for_client_at(*address);
+        }
         namespace.counts_children = call.operation.contains("STATUS");
         let (method, operation) = (head.method.as_str(), call.operation.as_str());
         if !operation.ends_with("DELEGATIONTOKEN") {

@@ -1,6 +1,7 @@
 //! Identifies the caller by the access key in a request's signature, and removes the signature from
 //! the request.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
@@ -25,22 +26,25 @@ pub struct Caller {
     pub writer: Option<Arc<str>>,
     /// The request's signature, if the OM must verify it with each request.
     pub signed: Option<Arc<Signed>>,
+    /// The address of the client, for Ranger's policies.
+    pub address: Option<IpAddr>,
 }
 
 impl Caller {
     /// Creates a caller with the access key `id`.
     pub fn new(id: impl Into<Arc<str>>) -> Self {
-        Self { id: id.into(), writer: None, signed: None }
+        Self { id: id.into(), writer: None, signed: None, address: None }
     }
 
     /// Returns a client that sends requests on behalf of this caller.
     pub fn client(&self, client: &OzoneClient) -> OzoneClient {
-        match &self.signed {
+        let client = match &self.signed {
             Some(signed) => client
                 .for_signed_text(&signed.id, &signed.text, &signed.signature)
                 .standing_for(&self.id),
             None => client.for_access_id(&self.id),
-        }
+        };
+        client.for_client_at(self.address)
     }
 }
 

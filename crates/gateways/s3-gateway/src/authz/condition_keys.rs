@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use chrono::{DateTime, FixedOffset, SecondsFormat, Utc};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Uri};
 use s3_authz::OBJECT_ACL;
-use s3_policy::{Context, TLS_VERSIONS};
+use s3_policy::{Context, TLS_VERSIONS, UNKNOWN};
 
+use crate::api::lock;
 use crate::api::tags::tags_of;
 use crate::authn::signature::{Kind, Signed};
 use crate::http::context::RequestContext;
@@ -56,7 +58,7 @@ pub fn context_of(
     caller: Option<&str>,
     extensions: &Extensions,
 ) -> Context {
-    let mut context = s3_policy::context(caller, chrono::Utc::now().timestamp_millis());
+    let mut context = s3_policy::context(caller, Utc::now().timestamp_millis());
     let mut add =
         |name: String, value: &str| context.entry(name).or_default().push(value.to_owned());
     for (name, value) in headers {
@@ -81,8 +83,10 @@ pub fn context_of(
             add(format!("s3:{}", name.to_ascii_lowercase()), &value);
         }
     }
-    if let Some(remote) = request.remote {
-        add("aws:sourceip".to_owned(), &remote.0.to_canonical().to_string());
+    if let Some(address) = request.client_address() {
+        add("aws:sourceip".to_owned(), &address.to_string());
+    } else if request.is_remote_a_relay {
+        add(UNKNOWN.to_owned(), "aws:sourceip");
     }
     if let Some(signing) = &request.signing {
         add("s3:authtype".to_owned(), signing.auth_type);
@@ -95,7 +99,40 @@ pub fn context_of(
     request.credential.iter().for_each(|credential| credential.describe(&mut context));
     let tags = headers.get("x-amz-tagging").map(|tags| String::from_utf8_lossy(tags.as_bytes()));
     set_request_tags(&mut context, tags_of(tags.as_deref()).unwrap_or_default());
+    if headers.keys().any(|name| name.as_str().starts_with(lock::HEADERS)) {
+        let header = |name: &str| headers.get(format!("{}{name}", lock::HEADERS))?.to_str().ok();
+        let until =
+            header("retain-until-date").and_then(|date| DateTime::parse_from_rfc3339(date).ok());
+        set_lock(&mut context, header("mode"), until, header("legal-hold"));
+    }
     context
+}
+
+fn replace(context: &mut Context, key: String, value: Option<String>) {
+    context.remove(&key);
+    context.extend(value.map(|value| (key, vec![value])));
+}
+
+/// Replaces the condition keys of the lock that a request sets. Each has AWS's name, and that of its header.
+fn set_lock(
+    context: &mut Context,
+    mode: Option<&str>,
+    until: Option<DateTime<FixedOffset>>,
+    hold: Option<&str>,
+) {
+    const DAY_SECONDS: u64 = 24 * 3600;
+    let seconds =
+        until.map(|until| u64::try_from((until.to_utc() - Utc::now()).num_seconds()).unwrap_or(0));
+    let days = seconds.map(|seconds| seconds.div_ceil(DAY_SECONDS).to_string());
+    replace(context, "s3:object-lock-remaining-retention-days".to_owned(), days);
+    let until = until.map(|until| until.to_utc().to_rfc3339_opts(SecondsFormat::Millis, true));
+    for (name, value) in
+        [("mode", mode), ("retain-until-date", until.as_deref()), ("legal-hold", hold)]
+    {
+        for prefix in ["s3:", "s3:x-amz-"] {
+            replace(context, format!("{prefix}object-lock-{name}"), value.map(str::to_owned));
+        }
+    }
 }
 
 /// The condition key that lists the keys of the tags that a request sets.
@@ -136,13 +173,11 @@ pub fn set_upload(context: &mut Context, upload: &BTreeMap<String, String>) {
         ("server-side-encryption-customer-algorithm", has_customer_key.then_some("AES256")),
         ("acl", upload.get(OBJECT_ACL).map(String::as_str).filter(|acl| !acl.starts_with('<'))),
     ] {
-        let key = format!("s3:x-amz-{header}");
-        context.remove(&key);
-        context.extend(value.map(|value| (key, vec![value.to_owned()])));
+        replace(context, format!("s3:x-amz-{header}"), value.map(str::to_owned));
     }
 }
 
-/// Adds the condition keys that come from the request body. For `DeleteObjects`, `at` is the index
+/// Adds the condition keys that come from the request body, in place of headers that the operation ignores. For `DeleteObjects`, `at` is the index
 /// of the object in the request.
 pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> Context {
     if let Some(many) = input.downcast_ref::<s3s::dto::DeleteObjectsInput>() {
@@ -150,9 +185,24 @@ pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> 
         let version = object.and_then(|object| object.version_id.clone());
         let etag = object.and_then(|object| Some(object.e_tag.as_ref()?.value().to_owned()));
         for (name, value) in [("s3:versionid", version), ("s3:if-match", etag)] {
-            context.remove(name);
-            context.extend(value.map(|value| (name.to_owned(), vec![value])));
+            replace(&mut context, name.to_owned(), value);
         }
+    }
+    if let Some(put) = input.downcast_ref::<s3s::dto::PutObjectRetentionInput>() {
+        let retention = put.retention.as_ref();
+        let mode = retention.and_then(|it| Some(it.mode.as_ref()?.as_str()));
+        let until =
+            retention.and_then(|it| crate::service::date(it.retain_until_date.as_ref()?).ok());
+        set_lock(&mut context, mode, until, None);
+    }
+    if let Some(put) = input.downcast_ref::<s3s::dto::PutObjectLegalHoldInput>() {
+        let status = put.legal_hold.as_ref().and_then(|it| Some(it.status.as_ref()?.as_str()));
+        set_lock(&mut context, None, None, status);
+    }
+    if let Some(put) = input.downcast_ref::<s3s::dto::PutBucketOwnershipControlsInput>() {
+        let rules = put.ownership_controls.rules.iter();
+        let values = rules.map(|rule| rule.object_ownership.as_str().to_owned()).collect();
+        context.insert("s3:x-amz-object-ownership".to_owned(), values);
     }
     if let Some(tagging) = input.downcast_ref::<s3s::dto::PutObjectTaggingInput>() {
         let tags = tagging.tagging.tag_set.iter().cloned();

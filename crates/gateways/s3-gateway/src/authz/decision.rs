@@ -33,6 +33,7 @@ pub struct Requester {
     pub user: Option<String>,
     pub credential: Credential,
     pub model: AccessModel,
+    pub address: Option<std::net::IpAddr>,
 }
 
 impl Requester {
@@ -194,13 +195,15 @@ impl Service {
         if let Some(known) = &context.requester {
             return known.clone();
         }
-        let caller = context.caller.clone();
+        let address = context.client_address();
+        let caller = context.caller.clone().map(|caller| Caller { address, ..caller });
         let credential = context.credential.clone().unwrap_or_default();
         let is_s3 = self.has_access_control() || caller.is_none() || credential.role.is_some();
         Requester {
             user: caller.as_ref().map(|caller| self.short_name(&caller.id)),
             caller,
             credential,
+            address,
             model: match is_s3 {
                 _ if self.is_account() => AccessModel::Account,
                 true => AccessModel::S3,

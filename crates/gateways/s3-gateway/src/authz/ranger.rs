@@ -22,7 +22,9 @@ const ANONYMOUS: &str = "anonymous";
 impl Requester {
     /// The user whose Ranger policies apply to this requester.
     pub(super) fn in_ranger(&self) -> Caller {
-        self.caller.clone().unwrap_or_else(|| Caller::new(ANONYMOUS))
+        self.caller
+            .clone()
+            .unwrap_or_else(|| Caller { address: self.address, ..Caller::new(ANONYMOUS) })
     }
 }
 

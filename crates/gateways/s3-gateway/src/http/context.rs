@@ -1,5 +1,6 @@
 //! The state of a request that travels with it through `s3s` to its handler.
 
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -28,6 +29,8 @@ pub struct RequestContext {
     pub id: Arc<str>,
     /// The address of the client.
     pub remote: Option<Remote>,
+    /// Whether `remote` is a console that has not proven the address of its visitor.
+    pub is_remote_a_relay: bool,
     /// Whether the request came over TLS.
     pub is_secure: bool,
     /// Whether the request is a POST Object form, which is served as a `PutObject`.
@@ -75,6 +78,11 @@ impl RequestContext {
     /// Returns the ID that the response reports as `x-amz-request-id`.
     pub fn id_of(extensions: &Extensions) -> Arc<str> {
         Arc::clone(&Self::of(extensions).id)
+    }
+
+    /// The address that policies see, if it is known.
+    pub fn client_address(&self) -> Option<IpAddr> {
+        self.remote.filter(|_| !self.is_remote_a_relay).map(|remote| remote.0.to_canonical())
     }
 
     /// The entry of the audit log for this request, without its outcome.

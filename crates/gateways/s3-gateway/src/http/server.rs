@@ -11,8 +11,10 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, operation};
+use ozone_gateway::relay::{self, Relayed};
 use ozone_http::axum::response::IntoResponse;
 use ozone_http::axum::{self, Router};
+use ozone_http::strangers::Stranger;
 use ozone_http::unread_body::UnreadBody;
 use ozone_http::{OverTls, Remote};
 use s3_signature::SigningKey;
@@ -165,6 +167,20 @@ impl Server {
         if let Err(failure) = self.default_service.refresh_guards().await {
             return complete(Err(failure), &id);
         }
+        let relayed = parts.headers.remove(relay::HEADER).map(|header| {
+            let signature =
+                parts.headers.get(http::header::AUTHORIZATION).map(http::HeaderValue::as_bytes);
+            Relayed::read(
+                &self.default_service.guards.relay_key(),
+                header.as_bytes(),
+                signature.unwrap_or_default(),
+            )
+        });
+        if self.keys().is_none()
+            && let Err(rejection) = check_trusted(&parts, relayed)
+        {
+            return complete(Err(rejection), &id);
+        }
         if self.keys().is_none()
             && let Err(rejection) =
                 cross_site::check(&self.default_service.settings, &self.cors, &self.adapter, &parts)
@@ -177,7 +193,11 @@ impl Server {
             BodyLimits::watch(body, &self.default_service.budgets.documents, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
-            remote: parts.extensions.get().copied(),
+            remote: relayed
+                .and_then(|it| it.address)
+                .map(Remote)
+                .or(parts.extensions.get().copied()),
+            is_remote_a_relay: relayed.is_some_and(|it| it.address.is_none()),
             is_secure: parts.extensions.get::<OverTls>().is_some(),
             is_form: boundary.is_some(),
             body_limits: body_limits.clone(),
@@ -205,6 +225,18 @@ impl Server {
         self.cors.add_headers(visit, answer.headers_mut()).await;
         answer
     }
+}
+
+/// Rejects a client outside the trusted networks, also behind a console. It is for a gateway that checks no signatures.
+fn check_trusted(parts: &http::request::Parts, relayed: Option<Relayed>) -> S3Result<()> {
+    let message = match parts.extensions.get::<Stranger>() {
+        Some(stranger) => stranger.denial(),
+        None if relayed.is_some_and(|it| it.is_stranger) => {
+            "access denied: this gateway checks no signatures, and the console's visitor is not in ozonide.trusted.networks".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(S3Error::with_message(S3ErrorCode::AccessDenied, message))
 }
 
 /// A request's verified signature, and the signing key for its body chunks. `None` if the request
@@ -360,10 +392,12 @@ impl PayloadHash {
         let mut sum = [0; 32];
         match value.unwrap_or_default() {
             b"" | b"UNSIGNED-PAYLOAD" => Ok(Self::Unsigned),
-            value if value.starts_with(b"STREAMING-") => Ok(Self::Chunked),
+            b"STREAMING-UNSIGNED-PAYLOAD-TRAILER"
+            | b"STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
+            | b"STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => Ok(Self::Chunked),
             value if hex::decode_to_slice(value, &mut sum).is_ok() => Ok(Self::Sha256(sum)),
             value => Err(invalid_argument(format!(
-                "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-* or a SHA-256 in hexadecimal, got {}",
+                "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-UNSIGNED-PAYLOAD-TRAILER, STREAMING-AWS4-HMAC-SHA256-PAYLOAD[-TRAILER] or a SHA-256 in hexadecimal, got {}",
                 excerpt(&String::from_utf8_lossy(value))
             ))),
         }

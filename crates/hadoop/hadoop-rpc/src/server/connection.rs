@@ -337,6 +337,11 @@ impl Connection<'_> {
     fn preamble(&mut self, bytes: [u8; wire::PREAMBLE_BYTES]) {
         let security = &self.shared.settings.security;
         self.phase = match (Preamble::read(bytes), security) {
+            _ if !self.shared.settings.audience.admits(&self.stream, self.remote.ip()) => {
+                let denial = ozone_transport::Audience::denial(self.remote.ip());
+                self.out.push(super::session::unproven(denial));
+                Phase::Closing
+            }
             (Preamble::Rpc { sasl: false }, Some(security)) => {
                 self.out.push(super::session::unproven(security.simple_rejection()));
                 Phase::Closing
@@ -382,6 +387,8 @@ impl Connection<'_> {
             principal: peer.principal.clone(),
             proof: peer.proof,
             token: peer.token.clone(),
+            key_issued_ms: peer.key_issued_ms,
+            client_address: None,
             real_user: peer.real_user.clone(),
             remote: self.remote,
             remote_ip: self.remote_ip.clone(),

@@ -112,6 +112,8 @@ impl LocalServer {
             principal: peer.principal.clone(),
             proof: peer.proof,
             token: None,
+            key_issued_ms: None,
+            client_address: None,
             real_user: peer.real_user.clone(),
             remote: self.caller,
             remote_ip: self.ip.clone(),

@@ -22,7 +22,7 @@ mod session;
 mod settings;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,12 +73,16 @@ pub struct CallContext {
     pub proof: Proof,
     /// The identifier of the delegation token with which the connection was opened.
     pub token: Option<Arc<[u8]>>,
+    /// When the user's key file was issued, in milliseconds since 1970, if they have logged in with one; 0 if it has no date.
+    pub key_issued_ms: Option<u64>,
     /// The user who acts for `user`, if any.
     pub real_user: Option<Arc<str>>,
     /// The client's address.
     pub remote: SocketAddr,
     /// The client's IP address as text.
     pub remote_ip: Arc<str>,
+    /// The address of the client behind a gateway, as the request claims it. The protocol sets it, and decides whom to believe.
+    pub client_address: Option<IpAddr>,
     /// The 16-byte id of the client instance, constant across retries and failover.
     pub client_id: [u8; 16],
     /// The id of the call within its client, constant across retries.
@@ -224,7 +228,7 @@ impl RpcServer {
     /// Listens on `address` and serves these protocols by name.
     ///
     /// # Errors
-    /// The port is taken or not allowed.
+    /// The port is taken or not allowed, or would serve the network without authentication.
     pub async fn start(
         address: SocketAddr,
         settings: ServerSettings,
@@ -240,6 +244,9 @@ impl RpcServer {
         settings: ServerSettings,
         protocols: Vec<(&'static str, Arc<dyn Protocol>)>,
     ) -> io::Result<Self> {
+        let audience = settings.audience.unless(settings.security.is_some());
+        audience.check(address)?;
+        let settings = ServerSettings { audience, ..settings };
         let listener = bind(address)?;
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
@@ -254,7 +261,7 @@ impl RpcServer {
         });
         let reactors = Arc::new(Reactors::start(shared.settings.io_threads)?);
         let bound = BoundAddress::new(address);
-        let listener = Listener::new(listener).publishing(bound.clone());
+        let listener = Listener::unchecked(listener).publishing(bound.clone());
         let background = vec![
             tokio::spawn(accept(listener, shared.clone(), reactors.clone())),
             tokio::spawn(sweep(shared.clone())),

@@ -158,6 +158,7 @@ pub struct Peer {
     /// How the user was authenticated.
     pub proof: Proof,
     pub token: Option<Arc<[u8]>>,
+    pub key_issued_ms: Option<u64>,
     /// Protocol that the context named; only used in messages.
     protocol: String,
 }
@@ -451,6 +452,7 @@ impl Session {
                     real_user,
                     proof: Proof::Claimed,
                     token: None,
+                    key_issued_ms: None,
                     protocol,
                 }
             }
@@ -498,7 +500,9 @@ impl Session {
             self.check_proxy((&short(&name)?, &name), (&short(&claimed)?, &claimed))?;
             (claimed, Some(name))
         };
+        let own_key = token.as_deref().filter(|_| proof == Proof::Key && real_user.is_none());
         Ok(Peer {
+            key_issued_ms: own_key.map(hadoop_auth::keys::issued_ms_of),
             user: short(&principal)?.into(),
             principal: principal.into(),
             real_user: real_user.map(|real| short(&real)).transpose()?.map(Into::into),

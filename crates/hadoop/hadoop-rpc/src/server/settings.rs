@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ozone_config::{ConfigError, Configuration, Unit};
+use ozone_transport::Audience;
 
 use crate::proxy_user::ProxyUsers;
 use crate::sasl::ServerSecurity;
@@ -44,6 +45,8 @@ pub struct ServerSettings {
     /// The authentication settings. `None` selects SIMPLE authentication, which trusts the claimed
     /// user name.
     pub security: Option<Arc<ServerSecurity>>,
+    /// Who may connect while there is no `security`.
+    pub audience: Audience,
 }
 
 impl Default for ServerSettings {
@@ -63,6 +66,7 @@ impl Default for ServerSettings {
             drain_timeout: Duration::from_secs(10),
             proxy_users: None,
             security: None,
+            audience: Audience::default(),
         }
     }
 }
@@ -101,6 +105,7 @@ impl ServerSettings {
             idle_threshold: conf.integer("ipc.client.idlethreshold", default.idle_threshold)?,
             idle_timeout: max_idle * 2,
             proxy_users: Some(Arc::new(ProxyUsers::from_conf(conf)?)),
+            audience: Audience::trusted(conf.trusted_networks()?),
             ..default
         })
     }

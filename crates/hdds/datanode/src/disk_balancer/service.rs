@@ -25,9 +25,10 @@ use crate::throttle::DiskThrottle;
 /// The port is taken.
 pub async fn start(node: &Arc<Node>, services: &Arc<Services>) -> anyhow::Result<RpcServer> {
     let settings = &node.disk_balancer.settings;
-    let on = |port| SocketAddr::from((node.settings.bind_address, port));
+    let on = |port| SocketAddr::from((node.settings.client_bind_address, port));
     let security = node.security.as_ref().and_then(|security| security.server_security.clone());
-    let limits = ServerSettings { io_threads: 1, security, ..ServerSettings::default() };
+    let audience = node.settings.audience.clone();
+    let limits = ServerSettings { io_threads: 1, security, audience, ..ServerSettings::default() };
     let mut protocols: Vec<(&'static str, Arc<dyn Protocol>)> = Vec::new();
     protocols.extend(node.reconfig.get().map(|server| (ozone_reconfig::PROTOCOL, server.clone())));
     if settings.is_on {
@@ -52,7 +53,7 @@ pub(crate) async fn check_port(node: &Node) -> anyhow::Result<()> {
     let settings = &node.disk_balancer.settings;
     if settings.insists_on_port {
         let bound =
-            tokio::net::TcpListener::bind((node.settings.bind_address, settings.port)).await;
+            tokio::net::TcpListener::bind((node.settings.client_bind_address, settings.port)).await;
         bound.with_context(|| port_is_taken(settings.port))?;
     }
     Ok(())

@@ -54,7 +54,7 @@ pub use request::{container_id, kind};
 pub(crate) use request::{need, unsupported};
 
 /// Upper limit on the sleep that an Echo command can request.
-const ECHO_SLEEP_MAX: Duration = Duration::from_secs(30);
+const ECHO_SLEEP_MAX: Duration = Duration::from_secs(3);
 
 /// Runs container commands.
 pub struct Dispatcher {

@@ -15,8 +15,8 @@ use hdds_proto::datanode::{
 use super::reply::{self, Handled};
 use super::{need, unsupported};
 
-/// Maximum payload of an Echo response, in bytes.
-const ECHO_BYTES_MAX: usize = 32 << 20;
+/// An Echo response is cut to this many bytes.
+const ECHO_BYTES_MAX: usize = 2 << 20;
 
 /// Runs a read on the thread of the caller.
 pub fn run(
@@ -101,13 +101,7 @@ pub fn run(
 pub fn echo(request: &Request) -> Result<EchoResponseProto, StoreError> {
     let echo = need(&request.echo, "Echo")?;
     let wanted = usize::try_from(echo.payload_size_resp.unwrap_or(0)).unwrap_or(0);
-    if wanted > ECHO_BYTES_MAX {
-        return Err(StoreError::new(
-            Code::UnsupportedRequest,
-            format!("an echo of {wanted} bytes is over the limit of {ECHO_BYTES_MAX}"),
-        ));
-    }
-    let mut payload = BytesMut::zeroed(wanted);
+    let mut payload = BytesMut::zeroed(wanted.min(ECHO_BYTES_MAX));
     rand::Rng::fill(&mut rand::rng(), &mut payload[..]);
     Ok(EchoResponseProto { payload: Some(payload.freeze()) })
 }

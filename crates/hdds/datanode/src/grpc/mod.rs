@@ -23,9 +23,8 @@ use hdds_proto::datanode::{
 };
 use http_body::Frame;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Addressee, FRAME_BYTES_MAX, connections, protect};
+use ozone_transport::{Addressee, FRAME_BYTES_MAX, Listener, connections, protect};
 use ratis::frames::{BulkPath, Messages};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -55,7 +54,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves container commands until `stop`, then finishes the requests in progress.
 pub async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     tls: Option<Arc<ServerConfig>>,
     own: Addressee,
     dispatcher: Arc<Dispatcher>,
@@ -82,7 +81,7 @@ pub async fn serve(
 
 /// Accepts connections and corks them, so that small responses are sent at once and large ones in
 /// full packets.
-fn accepted(listener: TcpListener) -> impl Stream<Item = std::io::Result<Corked>> {
+fn accepted(listener: Listener) -> impl Stream<Item = std::io::Result<Corked>> {
     use futures_util::StreamExt;
     connections(listener).map(|accepted| accepted.map(Corked::new))
 }

@@ -14,7 +14,7 @@ use container_store::{ContainerStore, StoreSettings};
 use multiraft::MultiRaft;
 use ozone_daemon::permissions;
 use ozone_daemon::tasks;
-use ozone_transport::{Addressee, Peers};
+use ozone_transport::{Addressee, Listener, Peers};
 use tokio::net::TcpListener;
 
 use super::{Node, Services};
@@ -28,6 +28,7 @@ use crate::pipeline::Pipelines;
 use crate::pipeline::stream::Streams;
 use crate::replication;
 use crate::scanner;
+use crate::security::Audiences;
 
 impl Node {
     /// Opens the disks for this cluster and starts the services; later calls only check that it is
@@ -68,9 +69,12 @@ impl Node {
         logs.retain(|log| !volumes.is_absent(log));
         anyhow::ensure!(!logs.is_empty(), "every volume with Raft logs is empty; check the mounts");
         // Ports first: once Raft runs, the disks stay open, and a second attempt could not lock them.
-        let replication = self.listen_for_copies().await?;
+        let Audiences { clients, daemons } =
+            Audiences::new(&self.settings, self.security.as_deref());
+        let replication = Listener::new(self.listen_for_copies().await?, daemons)?;
         let replication_port = replication.local_addr()?.port();
         let streams = self.listen_for_streams().await?;
+        let streams = streams.map(|socket| Listener::new(socket, clients.clone())).transpose()?;
         disk_balancer::check_port(self).await?;
         let (store, layout) = self.open_disks(cluster_id, cluster_layout, volumes).await?;
         self.open_container_log(&store);
@@ -85,6 +89,9 @@ impl Node {
         let mut raft_settings = self.settings.raft(&self.identity.lock());
         (raft_settings.storage, raft_settings.cluster_id) = (logs, Some(cluster_id.to_owned()));
         raft_settings.tls = self.security.as_ref().and_then(|security| security.tls());
+        // Every daemon has the signing keys of tokens, so a datanode's peers need no role of their own.
+        raft_settings.peers = Peers::Daemons;
+        (raft_settings.trusted, raft_settings.clients) = (self.settings.audience.clone(), clients);
         let port = |peers| match &self.security {
             Some(security) => security.port(peers),
             None => Ok(None),
@@ -102,7 +109,7 @@ impl Node {
             replication_port,
             streams_port: streams
                 .as_ref()
-                .map(TcpListener::local_addr)
+                .map(Listener::local_addr)
                 .transpose()?
                 .map(|at| at.port()),
             operators: OnceLock::new(),

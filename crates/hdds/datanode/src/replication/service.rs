@@ -18,8 +18,7 @@ use hdds_proto::datanode::{
 use hdds_types::ContainerId;
 use ozone_daemon::pace::Pace;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Addressee, connections, protect};
-use tokio::net::TcpListener;
+use ozone_transport::{Addressee, Listener, connections, protect};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
@@ -37,7 +36,7 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Serves other datanodes until `stop`.
 pub fn serve(
-    listener: TcpListener,
+    listener: Listener,
     tls: Option<Arc<ServerConfig>>,
     cluster: Addressee,
     store: Arc<ContainerStore>,

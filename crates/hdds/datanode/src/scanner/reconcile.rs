@@ -35,6 +35,11 @@ pub trait Peer {
     /// Returns a builder of commands for a block on this peer.
     fn commands(&self, block: BlockId) -> BlockCommands;
 
+    /// The token for commands about a whole container, if the cluster needs one.
+    fn container_token(&self, _: ContainerId) -> Option<String> {
+        None
+    }
+
     /// Sends a command and blocks until the response.
     ///
     /// # Errors
@@ -57,6 +62,10 @@ impl Peer for Remote<'_> {
     fn commands(&self, block: BlockId) -> BlockCommands {
         let token = self.node.security.as_ref().and_then(|security| security.own_token(block));
         BlockCommands { block, replica_index: 0, node: self.address.uuid.clone(), token }
+    }
+
+    fn container_token(&self, container: ContainerId) -> Option<String> {
+        self.node.security.as_ref()?.own_container_token(container)
     }
 
     fn exchange(&self, request: Request) -> anyhow::Result<Response> {
@@ -217,7 +226,7 @@ impl Repair<'_> {
                 container_id,
             })),
             get_block: None,
-            // The token of any block will do.
+            encoded_token: self.peer.container_token(self.container.id()),
             ..self.commands(0, 0).get_block()
         };
         let response = self.exchange(request)?.get_container_checksum_info;

@@ -334,5 +334,5 @@ async fn an_echo_is_as_long_as_it_was_asked_to_be() {
     let payload = dn.serve(echo.clone()).await.echo.unwrap().payload.unwrap();
     assert_eq!(payload.len(), 1000);
     echo.echo.as_mut().unwrap().payload_size_resp = Some(i32::MAX);
-    assert_eq!(dn.serve(echo).await.result(), Code::UnsupportedRequest);
+    assert_eq!(dn.serve(echo).await.echo.unwrap().payload.unwrap().len(), 2 << 20);
 }

@@ -18,7 +18,7 @@ use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
 use ozone_daemon::tasks;
 use ozone_http::checkpoint::Source;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{connections, protect};
+use ozone_transport::{Audience, Listener, connections, protect};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -122,7 +122,7 @@ fn send(copy: &Path, mut archive: Outgoing) -> io::Result<()> {
 /// The port is taken and this SCM has peers.
 pub async fn serve(
     checkpoints: Checkpoints,
-    address: SocketAddr,
+    (address, trusted): (SocketAddr, &Audience),
     tls: Option<Arc<ServerConfig>>,
     is_alone: bool,
     stop: CancellationToken,
@@ -131,7 +131,7 @@ pub async fn serve(
         format!("ozone.scm.grpc.port: cannot listen on {address}; set a free port")
     });
     let listener = match bound {
-        Ok(listener) => listener,
+        Ok(listener) => Listener::new(listener, trusted.unless(tls.is_some()))?,
         Err(error) if is_alone => {
             tracing::warn!("{error:#}; until then no other SCM can bootstrap from this one");
             return Ok(Box::pin(std::future::ready(())));

@@ -267,10 +267,18 @@ impl CertificateProtocol {
                 Err(error) => return Ok(Err((Status::InvalidCsr, error.to_string()))),
             };
         if let Some(own) = chain.first() {
+            let who = about(own).map(|about| about.common_name).unwrap_or_default();
+            // The OMs recognize each other by the user in this name.
+            let user = who.split('@').next();
+            let names = [Some(&*context.user), context.principal.split(['/', '@']).next()];
+            if kind == NodeType::Datanode && !names.contains(&user) {
+                let message =
+                    format!("{} may not request a certificate for {who}", context.principal);
+                return Ok(Err((Status::InvalidCsr, message)));
+            }
             if is_logged {
                 self.service.note_certificate(serial, own, kind).await?;
             }
-            let who = about(own).map(|about| about.common_name).unwrap_or_default();
             tracing::info!(serial, who, by = %context.principal, "certificate signed");
         }
         Ok(Ok(chain))

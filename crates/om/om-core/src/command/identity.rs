@@ -13,9 +13,10 @@ mod roles;
 mod users;
 
 use om_proto::identity::record::Kind;
-use om_proto::identity::{self, Action, Change, Entry, TAGS_MAX};
+use om_proto::identity::{self, Action, Change, Entry, Revocation, TAGS_MAX};
 use om_proto::{Status, rejections};
 
+use crate::FeatureLevel;
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -24,7 +25,7 @@ use crate::rules::identities;
 
 pub(crate) use keys::{authorize as authorize_own_key, signing_secret};
 pub use query::read;
-pub(crate) use users::check_unreserved;
+pub(crate) use users::check_key_holder;
 
 fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(Status::InvalidRequest, message.into())
@@ -47,7 +48,7 @@ fn require(is_admin: bool, caller: &Caller<'_>, purpose: &str) -> Result<(), Fai
     Err(Failure::new(Status::PermissionDenied, message))
 }
 
-/// Describes a restriction that an OM below [`FeatureLevel::ACCOUNT`](crate::FeatureLevel::ACCOUNT) would not enforce, if there is one.
+/// Describes a restriction that an OM below [`FeatureLevel::ACCOUNT`] would not enforce, if there is one.
 ///
 /// # Errors
 /// The store failed.
@@ -93,14 +94,17 @@ pub(super) fn prepare(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    change.now = caller.now;
+    (change.now, change.revoked_name) = (caller.now, String::new());
     let (is_admin, is_s3_admin) = (caller.rules.is_admin(caller), caller.rules.is_s3_admin(caller));
     let action = change.action.as_mut().ok_or_else(|| unknown_kind("action"))?;
     match action {
         Action::CreateKey(_) | Action::UpdateKey(_) | Action::DeleteKey(_) => {}
         Action::CreateUser(_) => require(is_s3_admin, caller, "create users")?,
         // Deleting a user removes their Deny statements too.
-        Action::DeleteUser(_) => require(is_admin && is_s3_admin, caller, "delete users")?,
+        Action::DeleteUser(name) => {
+            let may = is_s3_admin && (is_admin || users::has_only_keys(name, ns)?);
+            require(may, caller, "delete users")?
+        }
         Action::UpdateUser(_) => require(is_s3_admin, caller, "change users")?,
         Action::UseKey(_) => require(is_s3_admin, caller, "record the use of access keys")?,
         Action::CreateGroup(_)
@@ -113,14 +117,29 @@ pub(super) fn prepare(
         _ => require(is_admin, caller, "change roles and providers")?,
     }
     denied::check(action, ns, caller)?;
+    if matches!(action, Action::UpdateUser(_) | Action::DeleteUser(_)) {
+        change.creates_user &=
+            ns.has_level(FeatureLevel::REVOCATIONS) && caller.rules.checks_admins();
+    }
     match action {
-        // A gateway sends the request of a delegate (a user who may create users) as its own, and marks it with `creates_user`. The new name
-        // must then have no existing grants.
-        Action::CreateUser(user) if change.creates_user && !change.updates => {
-            users::prepare(user)?;
-            grants::check_none(&user.name, ns, caller.rules)
+        Action::CreateUser(user) => {
+            // A gateway sends the request of a delegate (a user who may create users) as its own, and marks it with `creates_user`.
+            let is_delegated = change.creates_user && !change.updates;
+            user.inherits &= !is_delegated;
+            change.revoked_name = users::prepare(user, ns, caller)?;
+            match grants::newcomer(change) {
+                Some(newcomer) => newcomer.check_spaces(ns, caller.rules),
+                None => Ok(()),
+            }
         }
-        Action::CreateUser(user) => users::prepare(user),
+        Action::DeleteUser(name) => {
+            change.revoked_name = users::prepare_removal(name, ns, caller)?;
+            Ok(())
+        }
+        Action::UpdateUser(update) => {
+            change.revoked_name = users::prepare_change(update, caller)?;
+            Ok(())
+        }
         Action::CreateKey(key) => keys::prepare(key, change.updates, ns, caller),
         Action::UpdateKey(key) => keys::authorize("iam:UpdateAccessKey", &key.user, ns, caller),
         Action::DeleteKey(key) => keys::authorize("iam:DeleteAccessKey", &key.user, ns, caller),
@@ -130,14 +149,12 @@ pub(super) fn prepare(
         Action::UpdateProvider(change) => {
             providers::check_client_ids(&change.client_ids).and(check_tags(&change.tags))
         }
-        Action::UpdateUser(change) => users::prepare_change(change, caller),
         Action::CreateGroup(group) => groups::prepare(group),
         Action::CreatePolicy(policy) => policies::prepare_new(policy, caller),
         Action::UpdatePolicy(change) => policies::prepare_change(change),
         Action::Attach(attachment) => policies::prepare_attachment(attachment),
         Action::EndSessions(person) => providers::check_subject(&person.subject),
-        Action::DeleteUser(_)
-        | Action::DeleteRole(_)
+        Action::DeleteRole(_)
         | Action::DeleteProvider(_)
         | Action::DeleteGroup(_)
         | Action::DeletePolicy(_)
@@ -147,10 +164,17 @@ pub(super) fn prepare(
 }
 
 pub(super) fn apply(change: &Change, ns: &mut Namespace<'_>) -> Result<(), Failure> {
-    let Change { now, updates, creates_user, action } = change.clone();
+    let Change { now, updates, creates_user, revoked_name, action } = change.clone();
     match action.ok_or_else(|| unknown_kind("action"))? {
-        Action::CreateUser(user) => users::create(user, updates, now, ns),
-        Action::DeleteUser(name) => users::delete(&name, ns),
+        Action::CreateUser(user) => {
+            users::create(user, updates, now, ns)?;
+            Ok(identities::edit_revocation(ns, &revoked_name, |row| row.is_removed = false)?)
+        }
+        Action::DeleteUser(name) => {
+            users::delete(&name, creates_user && !revoked_name.is_empty(), ns)?;
+            let removed = Revocation { is_removed: true, time: now };
+            Ok(identities::edit_revocation(ns, &revoked_name, |row| *row = removed)?)
+        }
         Action::CreateKey(key) => {
             if !creates_user {
                 identities::existing_user(ns, &key.user)?;
@@ -166,7 +190,10 @@ pub(super) fn apply(change: &Change, ns: &mut Namespace<'_>) -> Result<(), Failu
         Action::UpdateProvider(change) => providers::update(change, ns),
         Action::DeleteProvider(name) => providers::delete(&name, ns),
         Action::EndSessions(person) => providers::end_sessions(&person, now, ns),
-        Action::UpdateUser(change) => users::update(change, now, ns),
+        Action::UpdateUser(change) => {
+            users::update(change, creates_user, now, ns)?;
+            Ok(identities::edit_revocation(ns, &revoked_name, |row| row.time = row.time.max(now))?)
+        }
         Action::UseKey(id) => keys::record_use(&id, now, ns),
         Action::CreateGroup(group) => groups::create(group, updates, now, ns),
         Action::DeleteGroup(name) => groups::delete(&name, ns),

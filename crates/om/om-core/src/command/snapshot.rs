@@ -69,7 +69,7 @@ fn bucket_to_change(
     let is_owner = bucket.info.owner.as_deref() == Some(caller.user);
     let is_allowed = match attributes::is_enforced(&bucket.info) {
         true => rights::is_superuser(&bucket, ns, caller)?,
-        false => !caller.rules.acls_enforced || is_owner || caller.rules.is_admin(caller),
+        false => is_owner || caller.rules.has_admin_rights(caller),
     };
     if !is_allowed || rights::is_blacklisted(ns, caller) {
         let message = format!("Only bucket owners and Ozone admins can {verb} snapshots");

@@ -112,6 +112,7 @@ impl Om {
             address: None,
             intent: crate::command::Intent::Request,
             policies_evaluated: false,
+            issued: None,
             principal: USER,
             rules: &self.rules,
             groups: &OnlyRoot,

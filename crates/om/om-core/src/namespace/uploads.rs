@@ -12,6 +12,11 @@ pub(crate) fn row_of(bucket: &Bucket, name: &str, upload: &str) -> Vec<u8> {
     tables::with_text(&bucket.flat_row(name), upload)
 }
 
+/// Rejects an id with a slash, whose [row](row_of) would be that of an upload of another key.
+pub(crate) fn check_id(upload: &str) -> Result<(), OmError> {
+    if upload.contains('/') { Err(no_such_upload(upload)) } else { Ok(()) }
+}
+
 /// The row of an upload's open key.
 pub(crate) fn open_row(bucket: &Bucket, name: &str, upload: &MultipartKeyInfo) -> Vec<u8> {
     if bucket.layout.is_tree() {

@@ -163,6 +163,8 @@ pub static USER_POLICY: Table<UserPolicies> = Table::new(24);
 pub const GROUP_PREFIX: &str = "\0group/";
 /// The prefix that precedes a user's name in the rows of [`IDENTITY`].
 pub(crate) const USER_PREFIX: &str = "user/";
+/// The prefix of the rows of [`IDENTITY`] that outlast their users.
+pub(crate) const REVOCATION_PREFIX: &str = "revocation/";
 
 /// `/<local id>`: blocks that clients hold for small keys, see [`crate::rules::reserved`]. Only Ozonide
 /// has this table.

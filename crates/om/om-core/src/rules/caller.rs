@@ -28,7 +28,9 @@ pub struct Caller<'a> {
     /// The request comes from Ozonide's S3 gateway, which has already evaluated the user's
     /// policies.
     pub policies_evaluated: bool,
-    /// Where the request comes from, which is a gateway's address for the requests of its clients.
+    /// When the caller's key file or delegation token was issued, in milliseconds since 1970.
+    pub issued: Option<u64>,
+    /// The address of the client; `None` if a gateway has not passed it on.
     pub address: Option<IpAddr>,
     /// Why the permissions are checked.
     pub intent: Intent,

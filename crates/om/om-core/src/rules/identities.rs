@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  user/<name>                the ids of the user's additional keys, the attached policies, and whether the user is disabled
+//!  revocation/<short name>    that the user was removed, and up to when their key files and delegation tokens are invalid
 //!  key/<id>                   an additional key
 //!  group/<name>               its attached policies
 //!  policy/<name>              a named policy
@@ -18,16 +19,17 @@ use std::ops::ControlFlow;
 
 use om_proto::Status;
 use om_proto::identity::record::Kind;
-use om_proto::identity::{AccessKey, Group, Provider, Record, Role, User};
+use om_proto::identity::{AccessKey, Group, Provider, Record, Revocation, Role, User};
 use ozone_db::DbError;
 use prost::Message;
 
 use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rows::tables::{IDENTITY, S3_SECRET, Table, USER_PREFIX};
+use crate::rows::tables::{IDENTITY, REVOCATION_PREFIX, S3_SECRET, Table, USER_PREFIX};
 
 pub(crate) const USER: &str = USER_PREFIX;
+pub(crate) const REVOCATION: &str = REVOCATION_PREFIX;
 pub(crate) const KEY: &str = "key/";
 pub(crate) const GROUP: &str = "group/";
 pub(crate) const POLICY: &str = "policy/";
@@ -185,6 +187,23 @@ fn remove_rows(ns: &mut Namespace<'_>, name: &str) -> Result<(), DbError> {
     if let Some(Kind::User(user)) = get(ns, USER, name)? {
         user.key_ids.iter().for_each(|id| remove(ns, KEY, id));
         remove(ns, USER, name);
+    }
+    Ok(())
+}
+
+/// Changes the revocation of a short name, unless that is empty.
+pub(crate) fn edit_revocation(
+    ns: &mut Namespace<'_>,
+    name: &str,
+    edit: impl FnOnce(&mut Revocation),
+) -> Result<(), DbError> {
+    if !name.is_empty() {
+        let mut revocation = match get(ns, REVOCATION, name)? {
+            Some(Kind::Revocation(stored)) => stored,
+            _ => Revocation::default(),
+        };
+        edit(&mut revocation);
+        put(ns, REVOCATION, name, Kind::Revocation(revocation));
     }
     Ok(())
 }

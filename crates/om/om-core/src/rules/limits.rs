@@ -13,6 +13,8 @@ use om_proto::s3::is_gateway_property;
 use om_proto::{KeyArgs, OmRequest, OzoneAclInfo, Status};
 
 use crate::error::OmError;
+use crate::namespace::uploads;
+use crate::rules::request_type;
 
 /// The largest key or part, 1 PiB. Its size with replicas must fit into a bucket's usage.
 const KEY_BYTES_MAX: u64 = 1 << 50;
@@ -33,6 +35,10 @@ const SHOWN_CHARS_MAX: usize = 100;
 /// INVALID_KEY_NAME, INVALID_BUCKET_NAME; INVALID_REQUEST for all else.
 pub fn check(request: &OmRequest) -> Result<(), OmError> {
     let r = request;
+    let aborted = r.abort_multi_part_upload_request.iter().map(|body| &body.key_args);
+    for args in request_type::replicated_keys(r).chain(aborted) {
+        uploads::check_id(args.multipart_upload_id())?;
+    }
     for args in new_keys(r) {
         check_new_key(args)?;
     }

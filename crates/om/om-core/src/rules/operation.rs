@@ -6,6 +6,7 @@
 use om_proto::abort::Abort;
 use om_proto::disks::{DiskRequest, may_be_unmarked};
 use om_proto::extended::{CARRIER, Extended};
+use om_proto::identity::{self, UserChange};
 use om_proto::inode::Action;
 use om_proto::{OmRequest, Status, Type};
 
@@ -116,6 +117,11 @@ impl Operation {
                 | Extended::ChangeInode(_)
                 | Extended::ReadInode(_)
                 | Extended::CancelToken(_) => FeatureLevel::INTEGRITY,
+                Extended::ChangeIdentity(identity::Change {
+                    action:
+                        Some(identity::Action::UpdateUser(UserChange { revokes_logins: true, .. })),
+                    ..
+                }) => FeatureLevel::REVOCATIONS,
                 Extended::ChangeIdentity(ref change) if change.is_of_accounts() => {
                     FeatureLevel::ACCOUNT
                 }

@@ -10,7 +10,7 @@
 //!  others                  what the ACLs of object, prefix, bucket and volume all grant; nothing in a single account
 //! ```
 //! The leader authorizes a request after prepare and before logging it; followers only apply.
-//! `guards.rs` lists how each request type is authorized, and [`needs()`] what ACLs have to grant.
+//! `guards.rs` lists who may send each request, and [`needs()`] what ACLs have to grant.
 //! Following a link requires READ on it ([`check_links`]); `links.rs` defines when a link passes on its owner's rights.
 
 mod batches;
@@ -43,6 +43,7 @@ use crate::rules::operation::Operation;
 pub use batches::{denied_keys, denied_renames, denied_versions};
 pub(crate) use explain::explain;
 use gate::Gate;
+pub use guards::{Callers, Evidence, admit};
 use guards::{Guard, guard};
 pub(crate) use modes::{ModeCheck, denied};
 use needs::{Need, needs, on_volume};
@@ -114,14 +115,9 @@ pub fn check(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
+    guards::check_administrator(operation, request, ns, caller)?;
     if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
         check_reserved(request, ns, caller)?;
-    } else if guard(request.cmd_type()) == Guard::Administrators
-        || request.cmd_type() == Type::ListOpenFiles
-    {
-        if lacks_admin_rights(ns, caller)? {
-            check_reserved(request, ns, caller)?;
-        }
     } else if let Some(args) =
         request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref())
     {
@@ -181,10 +177,10 @@ pub fn check_dry_run(
     check(&operation, &request, ns, caller)
 }
 
-/// Whether the caller is denied the requests that reach the keys of all buckets. Without ACLs they are open, until a bucket enforces modes.
+/// Whether the caller is denied the requests for administrators. Without security and ACLs they are open, until a bucket enforces modes.
 pub(crate) fn lacks_admin_rights(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<bool, Failure> {
     Ok(!caller.rules.is_admin(caller)
-        && (caller.rules.acls_enforced
+        && (caller.rules.checks_admins()
             || ns.cache().has_inode_settings()
                 && ns
                     .rows_with_prefix(&tables::BUCKET, "/")?
@@ -201,7 +197,8 @@ pub(crate) fn denial_or(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Failure {
-    let is_relevant = matches!(failure, Failure::Rejected(_)) && ns.cache().has_inode_settings();
+    let is_relevant =
+        matches!(failure, Failure::Rejected(_)) && caller.rules.checks_any_modes(ns.cache());
     let Some(gate) = is_relevant.then(|| Gate::with_modes(ns, caller)).flatten() else {
         return failure;
     };
@@ -209,7 +206,10 @@ pub(crate) fn denial_or(
         let bucket = ns.resolve(need.object.volume, need.object.bucket?).ok()?;
         let path =
             InodePath::resolve(ns, &bucket, &bucket.key_name(need.object.key.as_ref()?)).ok()?;
-        ModeCheck::new(&gate, &bucket, is_enforced(&bucket.info)).ok()?.traverse(&path).err()?;
+        ModeCheck::new(&gate, &bucket, caller.rules.checks_modes(&bucket))
+            .ok()?
+            .traverse(&path)
+            .err()?;
         // A policy may allow what the modes do not.
         gate.pass(need).err()
     };
@@ -282,7 +282,7 @@ pub fn modes_need_groups(
     let home = is_in_s3.then(|| crate::rules::tenants::s3_home(request, ns, rules).ok()).flatten();
     let volume = home.as_ref().map_or(volume, |(home, _)| home);
     !rules.admins.groups.is_empty()
-        || !ns.resolve(volume, bucket).is_ok_and(|it| !is_enforced(&it.info))
+        || !ns.resolve(volume, bucket).is_ok_and(|it| !rules.checks_modes(&it))
 }
 
 /// Rejects a caller whom ACLs, policies or an enforced mode do not let read this file, whose `key_name` is its whole path.
@@ -304,7 +304,7 @@ pub fn check_readable(
         ))?;
     }
     let (bucket, name) = (ns.resolve(&file.volume_name, &file.bucket_name)?, file.key_name.clone());
-    ModeCheck::new(&gate, &bucket, is_enforced(&bucket.info))?.inode(
+    ModeCheck::new(&gate, &bucket, caller.rules.checks_modes(&bucket))?.inode(
         &Inode::File(file.into()),
         Access::READ,
         || name,
@@ -322,16 +322,17 @@ pub(crate) fn authorize<'n, T>(
     let Some(gate) = Gate::with_modes(ns, caller) else {
         return run(&ModeCheck::unrestricted(ns, bucket));
     };
-    let is_enforced = is_enforced(&bucket.info);
+    let (checks_modes, is_enforced) =
+        (caller.rules.checks_modes(bucket), is_enforced(&bucket.info));
     if !gate.checks_acls {
-        return run(&ModeCheck::new(&gate, bucket, is_enforced)?);
+        return run(&ModeCheck::new(&gate, bucket, checks_modes)?);
     }
     let (needs, mut binds, mut missing) = (needs()?, false, Ok(()));
     for need in &needs {
-        let is_for_modes = is_enforced && gate.standing(need.right).is_none();
+        let is_for_modes = checks_modes && gate.standing(need.right).is_none();
         let passed = gate.pass_unless(need, |_, _| {
             binds |= is_for_modes;
-            Ok(is_for_modes)
+            Ok(is_for_modes && is_enforced)
         });
         match &passed {
             // The handler reports a missing key with HDFS's message, so its error takes precedence.
@@ -343,7 +344,7 @@ pub(crate) fn authorize<'n, T>(
     }
     let modes = ModeCheck::new(&gate, bucket, binds)?;
     let result = run(&modes)?;
-    if modes.needs_acls.get() && gate.ranger.is_none() {
+    if is_enforced && modes.needs_acls.get() && gate.ranger.is_none() {
         needs.iter().try_for_each(|need| gate.pass_unless(need, |_, _| Ok(false)))?;
     }
     missing.map(|()| result)
@@ -372,9 +373,7 @@ pub(crate) fn check_enabled(
     Ok(())
 }
 
-/// Checks that the caller may see all key names, which a snapshot diff shows to any reader of the
-/// bucket. Policies have no such permission, so one that admits the caller must allow listing, and
-/// none may deny it.
+/// Checks that the caller may see all key names, as a snapshot diff shows them.
 pub(crate) fn check_names_visible(
     bucket: &Bucket,
     ns: &Namespace<'_>,
@@ -383,13 +382,15 @@ pub(crate) fn check_names_visible(
     if is_enforced(&bucket.info) && !is_superuser(bucket, ns, caller)? {
         return denied("A diff shows all names, so a bucket that enforces permissions allows it only to superusers".to_owned());
     }
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
     let (volume, name) = bucket.names();
-    let list = needs::to_list(volume, name, "");
-    match gate.verdict(&needs::on_bucket(volume, name, Right::Read))? {
-        s3_policy::Verdict::Allow => gate.pass(&list),
-        _ => gate.pass(&list.not_denied(s3_authz::Action::ListBucket)),
+    gate.pass(&needs::to_list(volume, name, ""))?;
+    let binds = caller.rules.checks_modes(bucket) && gate.standing(Right::List).is_none();
+    let may = ModeCheck::new(&gate, bucket, binds)?;
+    if may.binds() {
+        may.subtree(ns, &InodePath::resolve(ns, bucket, "")?, Access::READ_EXECUTE)?;
     }
+    Ok(())
 }
 
 /// Checks that the modes of a bucket let the caller list the directories whose names a response shows.
@@ -457,24 +458,12 @@ pub fn confine_to_tenant(
     ))
 }
 
-/// Rejects requests that are reserved for administrators, or for them and the owner, regardless of
-/// ACLs.
+/// Rejects requests that are reserved for administrators and the owner, regardless of ACLs.
 fn check_reserved(
     request: &OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    let is_recon =
-        request.cmd_type() == Type::DbUpdates && caller.rules.recon.as_deref() == Some(caller.user);
-    if guard(request.cmd_type()) == Guard::Administrators && !is_recon {
-        let message =
-            format!("Only Ozone admins are allowed to send {}", request.cmd_type().as_str_name());
-        return Err(Failure::new(Status::PermissionDenied, message));
-    }
-    if request.cmd_type == i32::from(Type::ListOpenFiles) {
-        let message = "Only Ozone admins are allowed to list open files.";
-        return Err(Failure::new(Status::PermissionDenied, message));
-    }
     check_account_owners(request, ns, caller)?;
     links::check_change(request, ns)?;
     let args = request.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref());

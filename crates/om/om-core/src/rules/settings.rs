@@ -134,6 +134,27 @@ impl Rules {
         })
     }
 
+    /// Whether the requests for administrators are denied to other users (`OzoneManager.isAdminAuthorizationEnabled`).
+    pub fn checks_admins(&self) -> bool {
+        self.admins_enforced || self.acls_enforced
+    }
+
+    /// Whether the caller may do what is reserved for administrators.
+    pub fn has_admin_rights(&self, caller: &Caller<'_>) -> bool {
+        !self.checks_admins() || self.is_admin(caller)
+    }
+
+    /// Whether modes can deny something in a bucket. They also grant only if the bucket enforces them.
+    pub(crate) fn checks_modes(&self, bucket: &crate::namespace::layout::Bucket) -> bool {
+        self.modes_restrict && bucket.layout.is_tree()
+            || crate::rows::attributes::is_enforced(&bucket.info)
+    }
+
+    /// Whether modes can deny something in any bucket.
+    pub fn checks_any_modes(&self, tables: &TableCache) -> bool {
+        self.modes_restrict || tables.has_inode_settings()
+    }
+
     /// Whether an authorizer checks requests.
     pub(crate) fn has_authorizer(&self) -> bool {
         self.acls_enforced && !matches!(self.authorizer, Authorizer::Permissive)
@@ -147,12 +168,16 @@ impl Rules {
         }
     }
 
-    /// Whether a user is disabled under any of their names. `user` is the short name of `principal`.
+    /// Whether a user is removed, or disabled under any of their names. `user` is the short name of `principal`.
     pub fn is_disabled(&self, user: &str, principal: &str) -> bool {
-        self.stored_users.ask(|tables| {
-            tables.disabled_users.any(user, |name| name == user || short_name(self, name) == user)
-                || tables.disabled_users.any(principal, |name| name == principal)
-        })
+        self.stored_users.ask(|tables| self.is_disabled_in(tables, user, principal))
+    }
+
+    pub(crate) fn is_disabled_in(&self, tables: &TableCache, user: &str, principal: &str) -> bool {
+        let disabled = &tables.disabled_users;
+        disabled.any(user, |name| name == user || short_name(self, name) == user)
+            || disabled.any(principal, |name| name == principal)
+            || disabled.is_removed(user)
     }
 
     /// Whether the caller is an Ozone administrator. A disabled user is no administrator of any kind, whatever the settings list.
@@ -162,14 +187,18 @@ impl Rules {
     }
 
     /// Whether the caller may read everything.
-    pub(crate) fn is_read_only_admin(&self, caller: &Caller<'_>) -> bool {
+    pub fn is_read_only_admin(&self, caller: &Caller<'_>) -> bool {
         self.read_only_admins.include(caller) && !self.is_disabled(caller.user, caller.principal)
     }
 
     /// Whether the caller is an administrator of either kind by their name or group, and not only because all users are.
     pub(crate) fn names_admin(&self, caller: &Caller<'_>) -> bool {
-        self.stored_users.is_admin(caller)
-            || [&self.admins, &self.s3_admins].iter().any(|it| it.lists(caller) == Some(true))
+        self.stored_users.is_admin(caller) || self.lists_admin(caller)
+    }
+
+    /// Whether the settings name the caller as an administrator. Other daemons read those too, and know nothing of revocations.
+    pub(crate) fn lists_admin(&self, caller: &Caller<'_>) -> bool {
+        [&self.admins, &self.s3_admins].iter().any(|admins| admins.lists(caller) == Some(true))
     }
 
     /// Whether the caller may manage the S3 secrets of all users.
@@ -226,8 +255,10 @@ pub struct Rules {
     pub blacklist: Admins,
     /// `ozone.read.blacklist.users` and groups: who may see nothing.
     pub read_blacklist: Admins,
-    /// Whether authorization is enforced: `ozone.acl.enabled`, in a secure cluster or with
+    /// Whether administrators are checked also without ACLs: in a secure cluster, or with
     /// `ozone.test.authorization.enabled`.
+    pub admins_enforced: bool,
+    /// `ozone.acl.enabled`.
     pub acls_enforced: bool,
     /// `ozone.acl.authorizer.class`.
     pub authorizer: Authorizer,
@@ -241,6 +272,8 @@ pub struct Rules {
     pub lease_soft_limit_ms: u64,
     /// `dfs.permissions.superusergroup`: modes do not bind its members.
     pub supergroup: String,
+    /// `dfs.permissions.enabled`: modes deny also in the buckets where they grant nothing.
+    pub modes_restrict: bool,
     /// `fs.protected.directories`.
     pub protected: super::ProtectedDirectories,
     /// `ozone.filesystem.snapshot.enabled`: snapshots may be created.
@@ -274,12 +307,14 @@ impl Default for Rules {
             recon: None,
             blacklist: Admins::default(),
             read_blacklist: Admins::default(),
+            admins_enforced: false,
             acls_enforced: false,
             authorizer: Authorizer::Permissive,
             key_provider: false,
             hsync: false,
             lease_soft_limit_ms: 60_000,
             supergroup: crate::rules::inheritance::SUPERGROUP.to_owned(),
+            modes_restrict: false,
             protected: super::ProtectedDirectories::default(),
             snapshots_enabled: true,
             snapshots_max: 10_000,

@@ -11,13 +11,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Dialer, Duplex, connections, protect};
+use ozone_transport::{Dialer, Duplex, Listener, connections, protect};
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::data_stream_packet_header_proto::{Option as WriteOption, Type};
 use ratis_proto::common::{DataStreamPacketHeaderProto as Header, RaftClientRequestProto};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -63,7 +62,7 @@ impl Drop for Claim {
 
 /// Serves until `stop`. Successors are called with `dialer`.
 pub async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     tls: Option<Arc<ServerConfig>>,
     dialer: Dialer,
     handler: Arc<dyn StreamHandler>,

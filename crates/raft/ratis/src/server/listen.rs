@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Addressee, Credentials, FRAME_BYTES_MAX, Peers, connections, protect};
+use ozone_transport::{
+    Addressee, Audience, Credentials, FRAME_BYTES_MAX, Listener, Peers, connections, protect,
+};
 use ratis_proto::grpc::admin_protocol_service_server::AdminProtocolServiceServer;
 use ratis_proto::grpc::raft_server_protocol_service_server::RaftServerProtocolServiceServer;
 use socket2::SockRef;
@@ -44,6 +46,19 @@ pub struct Addresses {
     pub admin: Option<SocketAddr>,
 }
 
+/// Who may use the services.
+#[derive(Clone, Debug)]
+pub struct Access {
+    /// Without it, no port has TLS.
+    pub tls: Option<Credentials>,
+    /// Whose certificates the ports for peers and administration accept.
+    pub peers: Peers,
+    /// Who may connect to these ports while there is no TLS.
+    pub trusted: Audience,
+    /// Who may connect to a separate port for clients.
+    pub clients: Audience,
+}
+
 /// Sizes of messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
@@ -66,33 +81,36 @@ impl Services {
     /// Opens the listeners and serves until [`Self::stop`]. With `cluster`, peers of other clusters are rejected.
     ///
     /// # Errors
-    /// A port is taken.
+    /// A port is taken, or would serve the network without authentication.
     pub async fn start<H: ClientHandler + PeerHandler + AdminHandler>(
         addresses: Addresses,
         limits: Limits,
-        tls: Option<&Credentials>,
+        access: &Access,
         cluster: Option<Addressee>,
         handler: Arc<H>,
     ) -> Result<Self, ListenError> {
+        let tls = access.tls.as_ref();
+        let daemons = access.trusted.unless(tls.is_some());
         let secured = |peers: Peers| match tls.map(|tls| tls.server(peers)).transpose() {
             Ok(config) => Ok(config),
             Err(error) => Err((addresses.server, std::io::Error::other(error))),
         };
-        let bind = async |address: SocketAddr| {
+        let bind = async |address: SocketAddr, audience: &Audience| {
             let listener = TcpListener::bind(address).await.map_err(|e| (address, e))?;
+            let listener = Listener::new(listener, audience.clone()).map_err(|e| (address, e))?;
             let local = listener.local_addr().map_err(|e| (address, e))?;
             Ok::<_, ListenError>((listener, local))
         };
         let own = |address: Option<SocketAddr>| {
             address.filter(|a| a.port() == 0 || *a != addresses.server)
         };
-        let (server, server_at) = bind(addresses.server).await?;
+        let (server, server_at) = bind(addresses.server, &daemons).await?;
         let client = match own(addresses.client) {
-            Some(address) => Some(bind(address).await?),
+            Some(address) => Some(bind(address, &access.clients).await?),
             None => None,
         };
         let admin = match own(addresses.admin) {
-            Some(address) => Some(bind(address).await?),
+            Some(address) => Some(bind(address, &daemons).await?),
             None => None,
         };
         let client_at = client.as_ref().map_or(server_at, |(_, at)| *at);
@@ -141,14 +159,14 @@ impl Services {
             Some((listener, _)) => {
                 let mut routes = RoutesBuilder::default();
                 routes.add_service(admin_service);
-                tasks.push(serve(listener, secured(Peers::Daemons)?, routes, None, stop.clone()));
+                tasks.push(serve(listener, secured(access.peers)?, routes, None, stop.clone()));
             }
             None => {
                 shared.add_service(admin_service);
             }
         }
         let user_timeout = Some(PEER_USER_TIMEOUT);
-        tasks.push(serve(server, secured(Peers::Daemons)?, shared, user_timeout, stop.clone()));
+        tasks.push(serve(server, secured(access.peers)?, shared, user_timeout, stop.clone()));
         Ok(Self { addresses: (server_at, client_at, admin_at), stop, tasks })
     }
 
@@ -166,7 +184,7 @@ impl Services {
 }
 
 fn serve(
-    listener: TcpListener,
+    listener: Listener,
     tls: Option<Arc<ServerConfig>>,
     routes: RoutesBuilder,
     user_timeout: Option<Duration>,

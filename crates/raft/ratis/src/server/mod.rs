@@ -10,7 +10,7 @@ mod window;
 
 pub use admin_service::AdminHandler;
 pub use client_service::{Answer, ClientHandler, Submitted};
-pub use listen::{Addresses, Limits, PEER_USER_TIMEOUT, Services};
+pub use listen::{Access, Addresses, Limits, PEER_USER_TIMEOUT, Services};
 pub use peer_service::PeerHandler;
 
 /// `RaftClientRequestProto.message.content`.

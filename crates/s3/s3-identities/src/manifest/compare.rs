@@ -341,6 +341,8 @@ impl Comparison<'_> {
             let user = identity::User {
                 name: name.to_owned(),
                 path: new.path.clone(),
+                // The file says what the name is to have.
+                inherits: true,
                 ..identity::User::default()
             };
             self.add(

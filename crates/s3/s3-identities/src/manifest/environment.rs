@@ -50,15 +50,15 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         }
     }
 
-    /// Whether a new cluster begins as a single account.
+    /// Whether a new cluster begins as a single account, if the variable says so.
     ///
     /// # Errors
     /// The variable is malformed.
-    pub fn wants_single_account(&self) -> Result<bool, ManifestError> {
-        let Some(value) = self.get(SINGLE_ACCOUNT) else { return Ok(false) };
+    pub fn wants_single_account(&self) -> Result<Option<bool>, ManifestError> {
+        let Some(value) = self.get(SINGLE_ACCOUNT) else { return Ok(None) };
         let malformed =
             |_| place(SINGLE_ACCOUNT).mistake(format!("must be true or false, got {value}"));
-        value.to_ascii_lowercase().parse().map_err(malformed)
+        value.to_ascii_lowercase().parse().map(Some).map_err(malformed)
     }
 
     /// The administrator that the variables name.
@@ -72,6 +72,15 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             .transpose()
             .map_err(|error| place(ACCESS_KEY).mistake(error))?;
         Ok(key)
+    }
+
+    /// Whether the variables, or the file that they name, have a secret for this user.
+    ///
+    /// # Errors
+    /// See [`Self::manifest`].
+    pub fn has_secret_of(&self, name: &str) -> Result<bool, ManifestError> {
+        let users = self.manifest()?.unwrap_or_default().users;
+        Ok(users.iter().any(|(_, user)| user.name == name && user.secret.is_some()))
     }
 
     /// Turns access control on unless it is configured, and makes the user of the access key an administrator.
@@ -117,10 +126,11 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
                     )),
                 }
             }
-            (None, None) => {}
-            _ => {
-                return Err(place(if key.is_some() { SECRET_KEY } else { ACCESS_KEY })
-                    .mistake(format!("set both {ACCESS_KEY} and {SECRET_KEY}")));
+            (_, None) => {}
+            (None, Some(_)) => {
+                return Err(
+                    place(ACCESS_KEY).mistake(format!("set both {ACCESS_KEY} and {SECRET_KEY}"))
+                );
             }
         }
         for name in buckets

@@ -237,7 +237,7 @@ impl Converter<'_> {
             return self.differences.add(&subject, reason);
         };
         let original = &account["sessionPolicy"];
-        let mut limit = (!policy::is_absent(original)).then(|| {
+        let mut limit = (!policy::inherits(original)).then(|| {
             policy::translate(original, &subject, PolicyKind::User, self.differences)
                 .unwrap_or_else(policy::denying_all)
         });

@@ -15,6 +15,17 @@ const OTHER_SOURCES: [(&str, &str); 2] = [
     ("aws:principaltype", "its values are AWS's here"),
 ];
 
+/// The condition keys to which MinIO gives the empty text where a request has no value.
+const NEVER_ABSENT: [&str; 7] = [
+    "aws:referer",
+    "aws:useragent",
+    "aws:userid",
+    "aws:username",
+    "s3:authtype",
+    "s3:signatureversion",
+    "s3:versionid",
+];
+
 /// The actions that `mc anonymous set` adds to a bucket policy, and removes from it.
 const CANNED_ACTIONS: [&str; 8] = [
     "s3:AbortMultipartUpload",
@@ -106,8 +117,13 @@ fn unreadable_part(statement: &Value) -> Option<&str> {
     elements.iter().find(|(name, value)| !is_readable(name, value)).map(|(name, _)| name.as_str())
 }
 
-/// Whether a policy is missing or has no statements. MinIO writes this for a service account that has all permissions of its user.
-pub(super) fn is_absent(policy: &Value) -> bool {
+/// Whether a service account with this policy has all permissions of its user. With a version and no statements, it has none.
+pub(super) fn inherits(policy: &Value) -> bool {
+    is_absent(policy) && policy["Version"].as_str().is_none_or(str::is_empty)
+}
+
+/// Whether a policy is missing or has no statements.
+fn is_absent(policy: &Value) -> bool {
     let is_idle = |(name, value): (&String, &Value)| match name.as_str() {
         "Version" | "ID" | "Id" => true,
         "Statement" => value.is_null() || value.as_array().is_some_and(Vec::is_empty),
@@ -361,6 +377,24 @@ impl Translator<'_> {
                     OTHER_SOURCES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))
                 {
                     self.report(format!("check its condition on {key}: {how}"));
+                }
+                let is_never_absent =
+                    NEVER_ABSENT.iter().any(|name| name.eq_ignore_ascii_case(key));
+                let is_pattern = operator.contains("Like");
+                let fits_empty = |value: &&str| value.chars().all(|it| it == '*' && is_pattern);
+                let mut operator = operator.clone();
+                if is_never_absent && operator == "Null" {
+                    self.report(format!("check its Null condition on {key}: at MinIO, that key is empty and never absent"));
+                    match (denies, values.to_string().contains("true")) {
+                        (true, false) => continue,
+                        (false, true) => return None,
+                        _ => {}
+                    }
+                } else if is_never_absent && texts(values).iter().any(fits_empty) {
+                    match operator.contains("Not") {
+                        true => statement["Condition"]["Null"][key] = "false".into(),
+                        false => operator.push_str("IfExists"),
+                    }
                 }
                 statement["Condition"][operator][key] = values.clone();
             }

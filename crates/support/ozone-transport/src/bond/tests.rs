@@ -27,7 +27,7 @@ async fn echo(stream: impl AsyncRead + AsyncWrite) {
 async fn greeted() -> (Dialed, SocketAddr, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = listener.local_addr().unwrap();
-    let incoming = Box::pin(connections(listener));
+    let incoming = Box::pin(connections(crate::Listener::unchecked(listener)));
     tokio::spawn(protect(incoming, None).for_each_concurrent(None, |it| echo(it.unwrap())));
     let stream = TcpStream::connect(server).await.unwrap();
     let client = stream.local_addr().unwrap();
@@ -77,7 +77,7 @@ async fn a_stream_goes_on_alone_if_its_server_knows_no_bonds() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     tokio::spawn(echo(listener.accept().await.unwrap().0));
-    tokio::spawn(connections(listener).for_each(|subflow| async {
+    tokio::spawn(connections(crate::Listener::unchecked(listener)).for_each(|subflow| async {
         // An HTTP/2 server begins with its settings.
         let _ = subflow.unwrap().write_all(&[0; 30]).await;
     }));

@@ -62,6 +62,7 @@ impl Om {
             address: None,
             intent: om_core::command::Intent::Request,
             policies_evaluated: false,
+            issued: None,
             user: USER,
             principal: USER,
             rules: &self.rules,

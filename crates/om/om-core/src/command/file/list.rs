@@ -62,7 +62,7 @@ pub(crate) fn read(
     let locate = lookup::locate(&request.key_args);
     let form = Form::Full { locate: matches!(locate, Read::Locate) };
     let children = match find_for(request, ns, caller, form)? {
-        Found::Level(level) if !is_old && !attributes::is_enforced(&level.bucket.info) => {
+        Found::Level(level) if !is_old && !hides_xattrs(&level.bucket, ns, caller)? => {
             return Ok(Read::Stored(level.page(ns, reply, form)?));
         }
         Found::Level(level) => level.children(ns, form)?,
@@ -81,6 +81,12 @@ pub(crate) fn read(
         .collect();
     reply.list_status_response = Some(Box::new(ListStatusResponse { statuses }));
     Ok(locate)
+}
+
+/// Whether the stored rows may have extended attributes that the modes keep from the caller.
+fn hides_xattrs(bucket: &Bucket, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<bool, Failure> {
+    Ok(attributes::is_enforced(&bucket.info)
+        || caller.rules.checks_modes(bucket) && !rights::is_superuser(bucket, ns, caller)?)
 }
 
 pub(crate) fn read_light(
@@ -172,8 +178,11 @@ fn find_for(
 ) -> Result<Found, Failure> {
     let args = &request.key_args;
     let check = |bucket: &Bucket, listed: &str| {
-        if !attributes::is_enforced(&bucket.info) || listed == args.key_name.trim_end_matches('/') {
+        if !caller.rules.checks_modes(bucket) || listed == args.key_name.trim_end_matches('/') {
             return Ok(());
+        }
+        if !attributes::is_enforced(&bucket.info) {
+            return rights::check_listable([listed].into(), bucket, ns, caller);
         }
         rights::require(
             &[needs::to_list_directory(&args.volume_name, &args.bucket_name, listed)],
@@ -181,7 +190,7 @@ fn find_for(
             caller,
         )
     };
-    if !request.start_key.is_empty() && ns.cache().has_inode_settings() {
+    if !request.start_key.is_empty() && caller.rules.checks_any_modes(ns.cache()) {
         let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
         if bucket.key_name(&args.key_name).is_empty() {
             check(

@@ -28,7 +28,7 @@ pub(crate) fn read(
         attributes::hide_xattrs(&mut key);
         // The blocks in a status get tokens, but modes show the status also to users who may not read the file. Those users get no blocks.
         if !is_folder
-            && attributes::is_enforced(&bucket.info)
+            && (attributes::is_enforced(&bucket.info) || attributes::has_any(&key.metadata))
             && rights::check_read(args, ns, caller).is_err()
         {
             key.key_location_list.iter_mut().for_each(|it| it.key_locations.clear());

@@ -7,9 +7,8 @@ use std::ops::ControlFlow;
 
 use hdds_proto::hdds::KeyValue;
 use memchr::memmem::Finder;
-use om_proto::extended::Extended;
-use om_proto::identity::Action;
 use om_proto::identity::record::Kind;
+use om_proto::identity::{Action, Change};
 use om_proto::inode::acl::Class;
 use om_proto::inode::{Permission, property};
 use om_proto::ozone_acl_info::OzoneAclType;
@@ -27,7 +26,6 @@ use crate::rows::attributes;
 use crate::rows::tables::{self, BUCKET, IDENTITY, VOLUME};
 use crate::rules::Rules;
 use crate::rules::identities::{self, ROLE};
-use crate::rules::operation::Operation;
 use crate::rules::rights::users;
 
 /// The maximum number of rows that the search of the objects reads, which takes a few seconds.
@@ -44,27 +42,60 @@ const OBJECT_SLOTS: [usize; 8] = [
     tables::SNAPSHOT_ROW_SLOT,
 ];
 
-/// The name of the user that a delegate creates with this operation.
-pub fn delegated_user(operation: &Operation) -> Option<&str> {
-    let Extended::ChangeIdentity(change) = operation.extended()? else { return None };
-    let Some(Action::CreateUser(user)) = &change.action else { return None };
-    (change.creates_user && !change.updates).then_some(user.name.as_str())
+/// A new user who must not get anything through their name.
+#[derive(Clone, Debug)]
+pub struct Newcomer {
+    pub(crate) name: String,
+    /// A user who is no administrator creates this one. Otherwise a removed user had the name.
+    pub(crate) is_delegated: bool,
 }
 
-/// Rejects a [`delegated_user`] whose name has rights on an object. The search scans all objects.
-///
-/// # Errors
-/// PERMISSION_DENIED, also if there are too many objects to search. That is no error in a single account, where objects give an access key no rights.
-pub fn check_objects(name: &str, ns: &Namespace<'_>, rules: &Rules) -> Result<(), Failure> {
-    check_first_objects(ROWS_SEARCHED_MAX, name, ns, rules)
+/// The user that a prepared change creates, if their name must have no grants.
+pub fn newcomer(change: &Change) -> Option<Newcomer> {
+    let Some(Action::CreateUser(user)) = &change.action else { return None };
+    let is_delegated = change.creates_user && !change.updates;
+    (is_delegated || !change.revoked_name.is_empty() && !user.inherits)
+        .then(|| Newcomer { name: user.name.clone(), is_delegated })
+}
+
+impl Newcomer {
+    /// Rejects a name that has policies, or rights on a volume, bucket or role. The name of an existing user passes, because its creation
+    /// fails anyway.
+    pub(super) fn check_spaces(&self, ns: &Namespace<'_>, rules: &Rules) -> Result<(), Failure> {
+        if identities::user(ns, &self.name)?.is_some() {
+            return Ok(());
+        }
+        find(&self.name, ns, rules)?.map_or(Ok(()), |grant| Err(self.reserved(grant)))
+    }
+
+    /// Rejects a name that has rights on an object. The search scans all objects.
+    ///
+    /// # Errors
+    /// PERMISSION_DENIED, also if there are too many objects to search. That is no error in a single account, where objects give an access key no rights.
+    pub fn check_objects(&self, ns: &Namespace<'_>, rules: &Rules) -> Result<(), Failure> {
+        check_first_objects(ROWS_SEARCHED_MAX, self, ns, rules)
+    }
+
+    fn reserved(&self, cause: &str) -> Failure {
+        let name = &self.name;
+        let message = match self.is_delegated {
+            true => format!("The name {name} {cause}, so only administrators may create this user"),
+            false => format!(
+                "The name {name} belonged to a removed user, and {cause}. Choose another name, or run `ozone admin user add \
+                 --inherit {name}` to give the new user what the former one had"
+            ),
+        };
+        Failure::new(Status::PermissionDenied, message)
+    }
 }
 
 pub(crate) fn check_first_objects(
     rows_max: usize,
-    name: &str,
+    newcomer: &Newcomer,
     ns: &Namespace<'_>,
     rules: &Rules,
 ) -> Result<(), Failure> {
+    let name = newcomer.name.as_str();
     if identities::user(ns, name)?.is_some() {
         return Ok(());
     }
@@ -85,7 +116,7 @@ pub(crate) fn check_first_objects(
             }
         })?;
         if found? {
-            return Err(reserved(name, "owns an object or a directory, or is in its ACL"));
+            return Err(newcomer.reserved("owns an object or a directory, or is in its ACL"));
         }
         if rows > rows_max {
             break;
@@ -94,22 +125,9 @@ pub(crate) fn check_first_objects(
     if rows > rows_max && !ns.cache().has_single_account() {
         let cause =
             format!("cannot be searched in more than {rows_max} objects without a single account");
-        return Err(reserved(name, &cause));
+        return Err(newcomer.reserved(&cause));
     }
     Ok(())
-}
-
-fn reserved(name: &str, cause: &str) -> Failure {
-    let message = format!("The name {name} {cause}, so only administrators may create this user");
-    Failure::new(Status::PermissionDenied, message)
-}
-
-/// Rejects a name that has grants. The name of an existing user passes, because its creation fails anyway.
-pub(super) fn check_none(name: &str, ns: &Namespace<'_>, rules: &Rules) -> Result<(), Failure> {
-    if identities::user(ns, name)?.is_some() {
-        return Ok(());
-    }
-    find(name, ns, rules)?.map_or(Ok(()), |grant| Err(reserved(name, grant)))
 }
 
 fn find(name: &str, ns: &Namespace<'_>, rules: &Rules) -> Result<Option<&'static str>, Failure> {

@@ -15,7 +15,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
 use crate::rules::identities::{self, KEY};
-use crate::rules::{Rules, rights};
+use crate::rules::{Rules, rights, tenants};
 
 /// The maximum number of additional keys of one user. At this limit, a new key replaces an expired one.
 const KEYS_MAX: usize = 100;
@@ -87,6 +87,13 @@ pub(crate) fn signing_secret(
     if records.iter().any(|it| it.is_disabled) || key.is_for_login && key.created < ended {
         return Ok(None);
     }
+    // The access id of a tenant has no other name, but belongs to a user all the same.
+    if let Some(member) = tenants::member(ns, rules, &key.user)?
+        && let principal = member.user_principal()
+        && rules.is_disabled_in(ns.cache(), &rights::short_name(rules, principal), principal)
+    {
+        return Ok(None);
+    }
     let is_session = text.is_some_and(|text| text.starts_with(SESSION_TEXT_PREFIX));
     let secret = rules.open_secret(&key.id, key.secret.clone())?;
     Ok(Some(identities::session_secret(secret, if is_session { ended } else { 0 })))
@@ -118,7 +125,7 @@ pub(super) fn prepare(
     identity::check_user_name(&key.id).map_err(invalid)?;
     identity::check_secret(&key.secret).map_err(invalid)?;
     identity::check_description(&key.description).map_err(invalid)?;
-    users::check_unreserved(&key.user)?;
+    users::check_key_holder(&key.user, ns, caller)?;
     if is_named && (key.expires.is_some() || key.policy.is_some()) {
         return Err(invalid(
             "The access key with the user's name can have neither an expiry nor a policy",

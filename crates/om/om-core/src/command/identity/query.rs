@@ -58,7 +58,11 @@ pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Re
         ),
         Subject::UsersAfter(after) => {
             for name in identities::user_names(ns, after, PAGE_MAX)? {
-                response.users.extend(identities::user(ns, &name)?);
+                let Some(mut user) = identities::user(ns, &name)? else { continue };
+                let short = crate::rights::short_name(caller.rules, &name);
+                user.is_administrator =
+                    caller.rules.names_admin(&Caller { user: &short, principal: &name, ..*caller });
+                response.users.push(user);
             }
         }
         Subject::Role(name) => {

@@ -24,8 +24,7 @@ const VERSIONS_MAX: usize = 1000;
 /// Whether the caller asks to bypass GOVERNANCE retention and is allowed to.
 pub(crate) fn may_bypass(asked: Option<bool>, bucket: &Bucket, caller: &Caller<'_>) -> bool {
     let is_owner = bucket.info.owner.as_deref() == Some(caller.user);
-    let rules = caller.rules;
-    asked.unwrap_or(false) && (!rules.acls_enforced || is_owner || rules.is_admin(caller))
+    asked.unwrap_or(false) && (is_owner || caller.rules.has_admin_rights(caller))
 }
 
 impl Write for DeleteVersionsRequest {

@@ -21,6 +21,7 @@ pub(crate) fn read(
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume, &request.bucket)?;
     let name = bucket.key_name(&request.key);
+    uploads::check_id(&request.upload_id)?;
     let row = super::row_of(&bucket, &name, &request.upload_id);
     let Some(upload) = ns.get(&tables::MULTIPART_INFO, &row)? else {
         return Err(Failure::new(

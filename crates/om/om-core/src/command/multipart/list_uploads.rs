@@ -17,7 +17,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::namespace::uploads;
-use crate::rows::{attributes, names, tables};
+use crate::rows::{names, tables};
 use crate::rules::limits::PAGE_BYTES_MAX;
 use crate::rules::rights;
 
@@ -58,7 +58,7 @@ pub(crate) fn read(
     }
     let is_truncated = page.next.is_some();
     let mut uploads: Vec<MultipartUploadInfo> = page.uploads.into_values().collect();
-    if attributes::is_enforced(&bucket.info) {
+    if caller.rules.checks_modes(&bucket) {
         let directories = uploads.iter().map(|it| names::parent(&it.key_name).unwrap_or_default());
         rights::check_listable(directories.collect(), &bucket, ns, caller)?;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use om_proto::UserPolicies;
 use om_proto::identity::record::Kind;
-use om_proto::identity::{AccessKey, Group, NamedPolicy, Provider, Record, Role, User};
+use om_proto::identity::{AccessKey, Group, NamedPolicy, Provider, Record, Revocation, Role, User};
 use ozone_db::DbError;
 use prost::Message;
 
@@ -85,6 +85,9 @@ pub(super) fn restrict(
         let verb = edit(ns, &IDENTITY, row, later, record)?;
         if let Some(origin) = name.strip_prefix(identities::SESSIONS) {
             return Ok(verb.map(|_| format!("the sessions of {origin} were ended")));
+        }
+        if let Some(user) = name.strip_prefix(identities::REVOCATION) {
+            return Ok(verb.map(|_| format!("the logins of user {user} were revoked")));
         }
         if let Some(policy) =
             name.strip_prefix(identities::POLICY).filter(|_| verb == Some("removed"))
@@ -191,58 +194,66 @@ fn record(
     old: Option<Record>,
     later: Option<Record>,
 ) -> Result<Option<Record>, DbError> {
-    let kind =
-        match (old.and_then(|it| it.kind), later.and_then(|it| it.kind)) {
-            (Some(Kind::User(old)), Some(Kind::User(later))) => {
-                Some(Kind::User(user(ns, old, &later)?))
-            }
-            (None, Some(Kind::User(later))) => {
-                // Without a secret, the user may still log in with Kerberos, under policies and groups.
-                let has_secret = ns.has(&S3_SECRET, later.name.as_bytes())?;
-                let (name, path) = (later.name.clone(), later.path.clone());
-                let plain = User { name, path, created: later.created, ..User::default() };
-                let later = match has_secret {
-                    true => later,
-                    false => User { is_named_key_disabled: false, sessions_ended: 0, ..later },
-                };
-                Some(user(ns, plain.clone(), &later)?).filter(|it| *it != plain).map(Kind::User)
-            }
-            (Some(Kind::Group(old)), Some(Kind::Group(later))) => {
-                let attached_policies =
-                    attachments(ns, &old.attached_policies, &later.attached_policies)?;
-                Some(Kind::Group(Group { attached_policies, ..old }))
-            }
-            (Some(Kind::Group(old)), None) => {
-                restricting(attachments(ns, &old.attached_policies, &[])?, old)
-            }
-            (None, Some(Kind::Group(later))) => {
-                restricting(attachments(ns, &[], &later.attached_policies)?, later)
-            }
-            (Some(Kind::Policy(old)), Some(Kind::Policy(later))) => {
-                named_policy(Some(old), Some(later))
-            }
-            (Some(Kind::Policy(old)), None) => named_policy(Some(old), None),
-            (None, Some(Kind::Policy(later))) => named_policy(None, Some(later)),
-            (Some(Kind::SessionsEnded(old)), Some(Kind::SessionsEnded(later))) => {
-                Some(Kind::SessionsEnded(old.max(later)))
-            }
-            (Some(ended @ Kind::SessionsEnded(_)), _)
-            | (_, Some(ended @ Kind::SessionsEnded(_))) => Some(ended),
-            (Some(Kind::Key(old)), Some(Kind::Key(later))) => {
-                (old.user == later.user).then(|| Kind::Key(access_key(old, later)))
-            }
-            (Some(Kind::Role(old)), Some(Kind::Role(later))) => {
-                let attached_policies =
-                    attachments(ns, &old.attached_policies, &later.attached_policies)?;
-                Some(Kind::Role(Role { attached_policies, ..role(old, later) }))
-            }
-            (Some(Kind::Provider(old)), Some(Kind::Provider(later))) => {
-                Some(Kind::Provider(provider(old, later)))
-            }
-            (Some(deleted @ Kind::DeletedRole(_)), _)
-            | (_, Some(deleted @ Kind::DeletedRole(_))) => Some(deleted),
-            _ => None,
-        };
+    let kind = match (old.and_then(|it| it.kind), later.and_then(|it| it.kind)) {
+        (Some(Kind::User(old)), Some(Kind::User(later))) => {
+            Some(Kind::User(user(ns, old, &later)?))
+        }
+        (None, Some(Kind::User(later))) => {
+            // Without a secret, the user may still log in with Kerberos, under policies and groups.
+            let has_secret = ns.has(&S3_SECRET, later.name.as_bytes())?;
+            let (name, path) = (later.name.clone(), later.path.clone());
+            let plain = User { name, path, created: later.created, ..User::default() };
+            let later = match has_secret {
+                true => later,
+                false => User { is_named_key_disabled: false, sessions_ended: 0, ..later },
+            };
+            Some(user(ns, plain.clone(), &later)?).filter(|it| *it != plain).map(Kind::User)
+        }
+        (Some(Kind::Group(old)), Some(Kind::Group(later))) => {
+            let attached_policies =
+                attachments(ns, &old.attached_policies, &later.attached_policies)?;
+            Some(Kind::Group(Group { attached_policies, ..old }))
+        }
+        (Some(Kind::Group(old)), None) => {
+            restricting(attachments(ns, &old.attached_policies, &[])?, old)
+        }
+        (None, Some(Kind::Group(later))) => {
+            restricting(attachments(ns, &[], &later.attached_policies)?, later)
+        }
+        (Some(Kind::Policy(old)), Some(Kind::Policy(later))) => {
+            named_policy(Some(old), Some(later))
+        }
+        (Some(Kind::Policy(old)), None) => named_policy(Some(old), None),
+        (None, Some(Kind::Policy(later))) => named_policy(None, Some(later)),
+        (Some(Kind::SessionsEnded(old)), Some(Kind::SessionsEnded(later))) => {
+            Some(Kind::SessionsEnded(old.max(later)))
+        }
+        (Some(ended @ Kind::SessionsEnded(_)), _) | (_, Some(ended @ Kind::SessionsEnded(_))) => {
+            Some(ended)
+        }
+        (Some(Kind::Key(old)), Some(Kind::Key(later))) => {
+            (old.user == later.user).then(|| Kind::Key(access_key(old, later)))
+        }
+        (Some(Kind::Role(old)), Some(Kind::Role(later))) => {
+            let attached_policies =
+                attachments(ns, &old.attached_policies, &later.attached_policies)?;
+            Some(Kind::Role(Role { attached_policies, ..role(old, later) }))
+        }
+        (Some(Kind::Provider(old)), Some(Kind::Provider(later))) => {
+            Some(Kind::Provider(provider(old, later)))
+        }
+        (Some(Kind::Revocation(old)), Some(Kind::Revocation(later))) => {
+            let (is_removed, time) = (old.is_removed || later.is_removed, old.time.max(later.time));
+            Some(Kind::Revocation(Revocation { is_removed, time }))
+        }
+        (Some(revoked @ Kind::Revocation(_)), _) | (_, Some(revoked @ Kind::Revocation(_))) => {
+            Some(revoked)
+        }
+        (Some(deleted @ Kind::DeletedRole(_)), _) | (_, Some(deleted @ Kind::DeletedRole(_))) => {
+            Some(deleted)
+        }
+        _ => None,
+    };
     Ok(kind.map(|kind| Record { kind: Some(kind) }))
 }
 

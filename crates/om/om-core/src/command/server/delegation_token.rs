@@ -11,6 +11,7 @@ use om_proto::{
 };
 use prost::Message;
 
+use crate::FeatureLevel;
 use crate::command::Transaction;
 use crate::error::{Failure, OmError};
 use crate::rows::tables;
@@ -71,7 +72,15 @@ fn renew(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(), Fa
     let update = update.ok_or_else(|| incomplete("renewal"))?;
     let time = update.renew_delegation_token_response.response.as_ref();
     let time = time.ok_or_else(|| incomplete("renewal"))?.new_expiry_time;
-    put(tx, update.renew_delegation_token_request.token.identifier, Some(time));
+    let identifier = update.renew_delegation_token_request.token.identifier;
+    // The leader has checked the token, but a cancellation may have been logged since.
+    if tx.ns.has_level(FeatureLevel::REVOCATIONS)
+        && tx.ns.get_bytes(tables::DELEGATION_TOKEN_SLOT, &identifier)?.is_none()
+    {
+        let message = "Delegation token renewal failed: the token was cancelled";
+        return Err(Failure::new(Status::TokenErrorOther, message));
+    }
+    put(tx, identifier, Some(time));
     tx.reply.renew_delegation_token_response =
         Some(Box::new(update.renew_delegation_token_response));
     Ok(())

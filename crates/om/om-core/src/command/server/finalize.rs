@@ -5,7 +5,6 @@
 use hdds_proto::hdds::{UpgradeFinalizationStatus, upgrade_finalization_status};
 use om_proto::{FinalizeUpgradeRequest, FinalizeUpgradeResponse};
 
-use super::check_superuser;
 use crate::command::{BlocksWanted, Caller, Effect, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -18,9 +17,8 @@ impl Write for FinalizeUpgradeRequest {
     fn prepare(
         &mut self,
         _: &Namespace<'_>,
-        caller: &Caller<'_>,
+        _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        check_superuser(caller, "finalize upgrade")?;
         Ok(None)
     }
 

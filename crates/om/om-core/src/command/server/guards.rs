@@ -68,6 +68,9 @@ pub(crate) fn apply(change: &Change, ns: &mut Namespace<'_>) -> Result<(), Failu
 /// The store failed, or the row is corrupt.
 pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Response, Failure> {
     let (guards, mut response) = (ns.guards()?, Response::default());
+    if let Some(issued) = query.key_issued {
+        users::check_admitted(ns, &Caller { issued: Some(issued), ..*caller })?;
+    }
     let buckets = format!("/{}/", caller.rules.s3_volume);
     response.level = ns.agreed.level.number();
     response.can_change = ns.has_level(FeatureLevel::ACCOUNT);

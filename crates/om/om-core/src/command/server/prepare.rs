@@ -9,7 +9,6 @@ use om_proto::{
     CancelPrepareRequest, CancelPrepareResponse, PrepareRequest, PrepareResponse, Status, Type,
 };
 
-use super::check_superuser;
 use crate::command::{BlocksWanted, Caller, Effect, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
@@ -37,9 +36,8 @@ impl Write for PrepareRequest {
     fn prepare(
         &mut self,
         _: &Namespace<'_>,
-        caller: &Caller<'_>,
+        _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        check_superuser(caller, "prepare upgrade/downgrade")?;
         Ok(None)
     }
 
@@ -56,9 +54,8 @@ impl Write for CancelPrepareRequest {
     fn prepare(
         &mut self,
         _: &Namespace<'_>,
-        caller: &Caller<'_>,
+        _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        check_superuser(caller, "cancel ozone manager preparation")?;
         Ok(None)
     }
 

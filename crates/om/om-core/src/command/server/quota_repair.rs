@@ -29,15 +29,8 @@ impl Write for QuotaRepairRequest {
     fn prepare(
         &mut self,
         _: &Namespace<'_>,
-        caller: &Caller<'_>,
+        _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
-            let message = format!(
-                "Access denied for user {}. Admin privilege is required for quota repair.",
-                caller.user
-            );
-            return Err(Failure::new(Status::AccessDenied, message));
-        }
         Ok(None)
     }
 

@@ -68,7 +68,7 @@ pub(crate) fn prepare_get(
     caller: &Caller<'_>,
 ) -> Result<bool, Failure> {
     check_caller(ns, caller, &request.kerberos_id)?;
-    identity::check_unreserved(&request.kerberos_id)?;
+    identity::check_key_holder(&request.kerberos_id, ns, caller)?;
     if !ns.has(&tables::S3_SECRET, request.kerberos_id.as_bytes())? {
         identity::authorize_own_key("iam:CreateAccessKey", &request.kerberos_id, ns, caller)?;
     }

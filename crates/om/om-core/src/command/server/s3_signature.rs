@@ -1,10 +1,11 @@
 //! `SignForS3`, an Ozonide extension: derives a signature or signing key from a user's secret. A
 //! gateway verifies client signatures with the result, and never sees the secret.
 
+use chrono::NaiveDateTime;
 use om_proto::{
     OmResponse, S3Authentication, S3Secret, SignForS3Request, SignForS3Response, Status,
 };
-use s3_signature::{SigningKey, sign_v2};
+use s3_signature::{SigningKey, TIME_FORMAT, sign_v2};
 use subtle::ConstantTimeEq;
 
 use crate::command::{Caller, Read, identity};
@@ -38,21 +39,34 @@ fn sign(secret: &S3Secret, request: &SignForS3Request) -> Option<Vec<u8>> {
     Some(SigningKey::derive(secret, day, region, request.service.as_ref()?).into_bytes())
 }
 
-/// Whether a gateway's request carries a valid SigV4 signature of the user that it acts for. The
-/// string to sign has four lines; the third holds the date, region and service.
+/// How long ago a forwarded signature may have been made: the longest life of a presigned URL, and a day for an upload that begins at its end.
+const SIGNATURE_AGE_MS_MAX: i64 = 8 * 86_400_000;
+/// How far the clock of a signer may be ahead, as at AWS.
+const SKEW_MS_MAX: i64 = 15 * 60_000;
+
+/// Whether a gateway's request carries a SigV4 signature for S3 of the user that it acts for, which can still be valid at `now`. The
+/// string to sign has four lines: the second holds the time, and the third the date, region and service.
 ///
 /// # Errors
 /// The store failed.
 pub fn is_signed(
     signed: &S3Authentication,
+    now: u64,
     ns: &Namespace<'_>,
     rules: &Rules,
 ) -> Result<bool, Failure> {
+    let time = signed.string_to_sign().lines().nth(1).unwrap_or_default();
+    let age = NaiveDateTime::parse_from_str(time, TIME_FORMAT)
+        .map(|time| now.cast_signed() - time.and_utc().timestamp_millis());
+    if !age.is_ok_and(|age| (-SKEW_MS_MAX..=SIGNATURE_AGE_MS_MAX).contains(&age)) {
+        return Ok(false);
+    }
     let Some(secret) = secret_of(ns, rules, signed.access_id(), None)? else {
         return Ok(false);
     };
     let mut scope = signed.string_to_sign().lines().nth(2).unwrap_or_default().split('/');
-    let (Some(day), Some(region), Some(service)) = (scope.next(), scope.next(), scope.next())
+    let (Some(day), Some(region), Some(service @ "s3")) =
+        (scope.next(), scope.next(), scope.next())
     else {
         return Ok(false);
     };

@@ -38,7 +38,7 @@ impl Write for CreateSnapshotRequest {
             bucket_to_manage((self.volume_name(), self.bucket_name()), "create", ns, caller)?;
         let (count, limit) = (ns.cache().snapshots.read()?.count(), caller.rules.snapshots_max);
         // The OM follows schedules as an administrator.
-        let may_rotate = !caller.rules.acls_enforced || caller.rules.is_admin(caller);
+        let may_rotate = caller.rules.has_admin_rights(caller);
         let new = (&*bucket.info, self.snapshot_name());
         if count >= limit
             && !(may_rotate && snapshots::schedule::is_rotation(ns, new, caller.now, limit)?)

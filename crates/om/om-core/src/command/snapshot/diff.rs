@@ -19,7 +19,7 @@ pub fn pair(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Pair, Failure> {
-    let bucket = bucket_of(names, Right::Read, ns, caller)?;
+    let bucket = bucket_of(names, Right::List, ns, caller)?;
     rights::check_names_visible(&bucket, ns, caller)?;
     Ok(Pair {
         from: Snapshot::open(ns, &bucket, from)?,

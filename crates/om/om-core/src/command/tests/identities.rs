@@ -190,8 +190,9 @@ fn a_delegate_creates_no_user_among_more_objects_than_are_searched() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     om.put("one", 1);
     om.put("two", 1);
-    let passes = |rows_max, name| {
-        identity::grants::check_first_objects(rows_max, name, &om.ns(), &om.rules).is_ok()
+    let passes = |rows_max, name: &str| {
+        let newcomer = identity::grants::Newcomer { name: name.to_owned(), is_delegated: true };
+        identity::grants::check_first_objects(rows_max, &newcomer, &om.ns(), &om.rules).is_ok()
     };
     assert_eq!([passes(2, "ann"), passes(1, "ann"), passes(2, USER)], [true, false, false]);
 }

@@ -9,7 +9,6 @@ use super::needs::{Need, Purpose, on_name};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Leaf;
-use crate::rows::attributes::is_enforced;
 use crate::rules::caller::Caller;
 
 fn is_denied(gate: &Gate<'_>, need: &Need<'_>) -> Result<bool, Failure> {
@@ -33,7 +32,7 @@ pub fn denied_keys(
     let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(Vec::new()) };
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     let mut denied = Vec::new();
-    for key in args.keys.iter().filter(|_| gate.checks_acls || is_enforced(&bucket.info)) {
+    for key in args.keys.iter().filter(|_| gate.checks_acls || caller.rules.checks_modes(&bucket)) {
         // A directory is deleted with everything below it.
         let whole = bucket.layout.is_tree()
             && matches!(bucket.walk(ns, &bucket.key_name(key), false)?.leaf, Leaf::Folder(_));
@@ -108,6 +107,7 @@ pub fn denied_renames(
         let from = on_name(volume, bucket, &pair.from_key_name, Right::Delete);
         let from = Need { purpose: Purpose::Renaming, ..from };
         let to = on_name(volume, bucket, &pair.to_key_name, Right::Create).name_only();
+        let to = Need { moved_from: Some(&pair.from_key_name), ..to };
         if is_denied(&gate, &from)? || is_denied(&gate, &to)? {
             denied.push(at);
         }

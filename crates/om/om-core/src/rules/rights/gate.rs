@@ -32,7 +32,7 @@ pub(super) struct Gate<'a> {
     pub ns: &'a Namespace<'a>,
     pub caller: &'a Caller<'a>,
     rules: &'a Rules,
-    /// Otherwise only the modes count, in the buckets that enforce them.
+    /// Otherwise only the modes count.
     pub checks_acls: bool,
     /// The caller's groups from `ozone admin group`, loaded when an ACL first needs them.
     groups: OnceCell<Vec<String>>,
@@ -48,7 +48,7 @@ impl<'a> Gate<'a> {
         caller.rules.has_authorizer().then(|| Self::with_modes(ns, caller)).flatten()
     }
 
-    /// As [`Self::new`], but also without ACLs if any bucket may enforce modes.
+    /// As [`Self::new`], but also without ACLs if modes may count in any bucket.
     pub(super) fn with_modes(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
         let rules = caller.rules;
         let checks_acls = rules.has_authorizer();
@@ -56,7 +56,7 @@ impl<'a> Gate<'a> {
         let is_listed = || {
             checks_acls && (rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller))
         };
-        let passes = !checks_acls && !ns.cache().has_inode_settings()
+        let passes = !checks_acls && !rules.checks_any_modes(ns.cache())
             || ranger.is_none() && rules.is_admin(caller) && !is_listed()
             || ranger.is_some() && caller.intent == Intent::Service;
         (!passes).then(|| Self {
@@ -97,33 +97,37 @@ impl<'a> Gate<'a> {
     fn pass_modes_alone(&self, need: &Need<'_>) -> Result<(), Failure> {
         let name = need.object.bucket.filter(|_| need.purpose != Purpose::NotDenied);
         let bucket = match name.map(|name| self.ns.resolve(need.object.volume, name)) {
-            Some(Ok(bucket)) if is_enforced(&bucket.info) => bucket,
+            Some(Ok(bucket)) if self.rules.checks_modes(&bucket) => bucket,
             Some(Err(failure @ Failure::Store(_))) => return Err(failure),
             _ => return Ok(()),
         };
         // A new owner of the bucket would be a superuser.
         let is_deletion = need.right == Right::Delete
             && bucket.names() == (need.object.volume, name.unwrap_or_default());
-        let is_takeover =
-            (need.right == Right::WriteAcl || is_deletion) && need.object.key.is_none();
+        let is_takeover = need.object.key.is_none()
+            && match is_enforced(&bucket.info) {
+                true => need.right == Right::WriteAcl || is_deletion,
+                false => need.right == Right::WriteAcl && self.rules.checks_admins(),
+            };
         match ModeCheck::new(self, &bucket, true)?.settles(need)? {
             false if is_takeover => Err(self.permission_denied(need)),
             _ => Ok(()),
         }
     }
 
-    /// Whether the modes of a bucket that enforces them allow this, so that Ozone's ACLs do not count. They can also deny it.
+    /// Fails if the modes deny this. Returns whether they allow it in a bucket that enforces them, so that Ozone's ACLs do not count.
     pub(super) fn modes_settle(&self, need: &Need<'_>, bucket: &Bucket) -> Result<bool, Failure> {
-        Ok(is_enforced(&bucket.info)
+        Ok(self.rules.checks_modes(bucket)
             && self.standing(need.right).is_none()
-            && ModeCheck::new(self, bucket, true)?.settles(need)?)
+            && ModeCheck::new(self, bucket, true)?.settles(need)?
+            && is_enforced(&bucket.info))
     }
 
     pub(super) fn is_superuser(&self, bucket: &Bucket) -> Result<bool, Failure> {
-        let is_enforced = is_enforced(&bucket.info);
-        Ok(!is_enforced && !self.checks_acls
+        let checks_modes = self.rules.checks_modes(bucket);
+        Ok(!checks_modes && !self.checks_acls
             || bucket.info.owner() == self.caller.user
-            || is_enforced && self.is_in(&self.rules.supergroup)
+            || checks_modes && self.is_in(&self.rules.supergroup)
             || self.ranger.is_some() && self.rules.is_admin(self.caller)
             || self.checks_acls && self.owns_volume(&bucket.info.volume_name)?)
     }

@@ -73,6 +73,11 @@ impl<'a> ModeCheck<'a> {
         self.gate.is_some()
     }
 
+    /// Otherwise modes only restrict, and there are no rules for inodes without one.
+    fn is_enforced(&self) -> bool {
+        attributes::is_enforced(&self.bucket.info)
+    }
+
     pub fn may_use_group(&self, group: &str) -> bool {
         self.gate.is_none_or(|gate| gate.membership(group) == Some(true))
     }
@@ -167,9 +172,13 @@ impl<'a> ModeCheck<'a> {
         self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)?;
         // The creator of a trash owns it, and so could read what its user deletes.
         match self.gate.map(|it| it.caller.user).zip(trash_user(&path.name)) {
-            Some((user, owner)) if user != owner && path.ancestors().len() <= 2 => denied(format!(
-                "Permission denied: user={user} may not create the trash of {owner}"
-            )),
+            Some((user, owner))
+                if user != owner && path.ancestors().len() <= 2 && self.is_enforced() =>
+            {
+                denied(format!(
+                    "Permission denied: user={user} may not create the trash of {owner}"
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -191,7 +200,9 @@ impl<'a> ModeCheck<'a> {
 
     pub fn owner(&self, path: &InodePath) -> Result<(), Failure> {
         self.status(path)?;
-        let without_acls = path.leaf().filter(|_| self.gate.is_some_and(|it| !it.checks_acls));
+        let without_acls = path
+            .leaf()
+            .filter(|_| self.is_enforced() && self.gate.is_some_and(|it| !it.checks_acls));
         let owner = path
             .leaf()
             .and_then(Inode::permission)

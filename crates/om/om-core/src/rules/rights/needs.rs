@@ -5,7 +5,7 @@ mod inodes;
 use hdds_proto::hdds::KeyValue;
 use om_proto::extended::{Extended, Move};
 use om_proto::ozone_obj::ObjectType;
-use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
+use om_proto::{KeyArgs, ListStatusRequest, OmRequest, OzoneObj, Type};
 use s3_authz::Action;
 
 pub(crate) use self::inodes::{of_change, of_query};
@@ -246,10 +246,23 @@ pub(crate) fn to_stat<'a>(volume: &'a str, bucket: &'a str, name: &str) -> Need<
 }
 
 pub(crate) fn to_list_directory<'a>(volume: &'a str, bucket: &'a str, name: &str) -> Need<'a> {
+    // The root has no ACL of its own, and shows what `ListKeys` shows.
+    let right = if name.trim_matches('/').is_empty() { Right::List } else { Right::Read };
     Need {
         purpose: Purpose::Listing { located: false, partial: false },
-        ..on_inode(volume, bucket, name, Right::Read)
+        ..on_inode(volume, bucket, if right == Right::List { "" } else { name }, right)
     }
+}
+
+/// The permissions of `ListStatus`. A partial prefix reaches names outside the directory, and so needs LIST on the bucket too.
+fn to_list_status(body: &ListStatusRequest, located: bool) -> Vec<Need<'_>> {
+    let KeyArgs { volume_name: volume, bucket_name: bucket, key_name: name, .. } = &body.key_args;
+    let (partial, directory) =
+        (body.allow_partial_prefix(), to_list_directory(volume, bucket, name));
+    let siblings =
+        (partial && directory.right != Right::List).then(|| to_list(volume, bucket, name));
+    let purpose = Purpose::Listing { located, partial };
+    siblings.into_iter().chain([directory]).map(|need| Need { purpose, ..need }).collect()
 }
 
 /// Requires WRITE on a client's open key, which has its own ACLs.
@@ -451,9 +464,8 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         }
         Type::LookupFile => args!(lookup_file_request, read),
         Type::ListStatus | Type::ListStatusLight => {
-            let partial = r.list_status_request.iter().any(|body| body.allow_partial_prefix());
-            let purpose = Purpose::Listing { located: kind == Type::ListStatus, partial };
-            args!(list_status_request, |args| Need { purpose, ..read(args) })
+            let body = r.list_status_request.iter();
+            body.flat_map(|body| to_list_status(body, kind == Type::ListStatus)).collect()
         }
         Type::GetObjectTagging => args!(get_object_tagging_request, read, GetObjectTagging),
         Type::AllocateBlock => {

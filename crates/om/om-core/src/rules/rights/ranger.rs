@@ -45,7 +45,7 @@ pub struct Ranger {
     /// The source of the policies, which also receives the audit records.
     pub plugin: Arc<dyn RangerPlugin>,
     /// `ozonide.ranger.subtrees.checked`: deleting or renaming a directory needs DELETE on all that can be below it, and CREATE
-    /// on all that can be below its new name.
+    /// on all that can be below its new name. No rename may lift a deny.
     pub checks_subtrees: bool,
     /// `ozone.om.enable.ofs.shared.tmp.dir`.
     pub has_shared_tmp: bool,
@@ -226,7 +226,7 @@ impl<'a> RangerCheck<'a> {
         Ok(ground)
     }
 
-    /// Checks the names that a rename or deletion in an FSO bucket affects besides the one in the request.
+    /// Checks the names that a rename or deletion affects besides the one in the request.
     fn pass_moved_or_deleted(
         &self,
         gate: &Gate<'_>,
@@ -236,25 +236,66 @@ impl<'a> RangerCheck<'a> {
         owner: Option<&str>,
     ) -> Result<(), Failure> {
         let has_subtree = need.whole && self.settings.checks_subtrees;
-        if !(real.layout.is_tree() && (has_subtree || need.moved_from.is_some())) {
+        if !has_subtree && need.moved_from.is_none() {
             return Ok(());
         }
-        let is_folder =
-            |name: &str| Ok::<_, Failure>(matches!(real.leaf(gate.ns, name)?, Leaf::Folder(_)));
+        let is_folder = |name: &str| {
+            Ok::<_, Failure>(
+                real.layout.is_tree() && matches!(real.leaf(gate.ns, name)?, Leaf::Folder(_)),
+            )
+        };
         let below = |right, directory: &str| {
             self.require_all_below(gate, need, right, &format!("{directory}/"), owner)
         };
         let Some(from) = need.moved_from.map(|from| real.key_name(from)) else {
             return if is_folder(key)? { below(Right::Delete, key) } else { Ok(()) };
         };
+        let ((volume, bucket), from) = (real.names(), from.trim_end_matches('/'));
         let mut target = key.to_owned();
-        if is_folder(key)? {
-            let (volume, bucket) = real.names();
-            target = format!("{key}/{}", names::leaf(&from));
+        if key.is_empty() {
+            names::leaf(from).clone_into(&mut target);
+        } else if is_folder(key)? {
+            target = format!("{key}/{}", names::leaf(from));
             self.require_no_deny(gate, need, Resource::Key(volume, bucket, &target), owner)?;
         }
-        if self.settings.checks_subtrees && is_folder(&from)? {
+        if !self.settings.checks_subtrees {
+            return Ok(());
+        }
+        let names = [from, &target];
+        self.keep_denies(
+            gate,
+            need,
+            from,
+            names.map(|name| Resource::Key(volume, bucket, name)),
+            owner,
+        )?;
+        if is_folder(from)? {
             below(Right::Create, &target)?;
+            let prefixes = names.map(|name| format!("{name}/"));
+            let keys =
+                prefixes.each_ref().map(|prefix| Resource::MovedKeys(volume, bucket, prefix));
+            self.keep_denies(gate, need, &format!("{from}/*"), keys, owner)?;
+        }
+        Ok(())
+    }
+
+    /// Rejects a move of what is called `name`, if something that the caller may be denied there is not surely denied at the target.
+    fn keep_denies(
+        &self,
+        gate: &Gate<'_>,
+        need: &Need<'_>,
+        name: &str,
+        [from, to]: [Resource<'_>; 2],
+        owner: Option<&str>,
+    ) -> Result<(), Failure> {
+        for right in [Right::Read, Right::Write, Right::List, Right::ReadAcl, Right::WriteAcl] {
+            let ask = |resource| self.ask(right, resource, owner, |_| false);
+            if matches!(ask(from), Ground::Deny(_) | Ground::PossibleDeny(_))
+                && !matches!(ask(to), Ground::Deny(_))
+            {
+                let object = Object { key: Some(name.to_owned()), ..need.object.clone() };
+                self.require_no_deny(gate, &Need::new(object, right), from, owner)?;
+            }
         }
         Ok(())
     }

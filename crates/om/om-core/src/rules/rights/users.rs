@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::UserPolicies;
 use om_proto::identity::record::Kind;
 use om_proto::identity::{DISABLED_POLICY, Entry, User};
+use om_proto::{Status, UserPolicies};
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
+use crate::rules::caller::Caller;
 use crate::rules::identities::{self, USER, named_policies};
 use crate::rules::{Rules, tenants};
 
@@ -26,6 +27,39 @@ pub trait UserNames: std::fmt::Debug + Send + Sync {
 /// The short name of the user that a name stands for.
 pub fn short_name(rules: &Rules, name: &str) -> String {
     rules.names.as_ref().map_or_else(|| name.to_owned(), |names| names.short(name))
+}
+
+/// Rejects a caller who is disabled or removed, or whose key file or delegation token is revoked.
+pub(crate) fn check_admitted(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
+    let (user, revocation) = (caller.user, ns.cache().disabled_users.revocation(caller.user));
+    let is_revoked = |issued| revocation.is_some_and(|revocation| issued <= revocation.time);
+    let message = if revocation.is_some_and(|revocation| revocation.is_removed) {
+        format!("The user {user} was removed")
+    } else if caller.rules.is_disabled_in(ns.cache(), user, caller.principal) {
+        format!("The user {user} is disabled")
+    } else if caller.issued.is_some_and(is_revoked) {
+        format!("This key file or delegation token of {user} was revoked; get a new one")
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(Status::PermissionDenied, message))
+}
+
+/// Whether the user of `name` also has access keys or a row under another name.
+pub(crate) fn has_other_name(
+    ns: &Namespace<'_>,
+    rules: &Rules,
+    name: &str,
+) -> Result<bool, Failure> {
+    let user = short_name(rules, name);
+    for table in [(tables::S3_SECRET.slot, ""), (tables::IDENTITY.slot, USER)] {
+        for other in stored_names(ns, rules, table, name, &user)? {
+            if other != name && identities::user(ns, &other)?.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// The names under which a table may have rows of a user, after `prefix`: the access id, the short name, and every principal that
