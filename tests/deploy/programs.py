@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shlex
 import shutil
 import subprocess
@@ -80,14 +81,22 @@ def s3(prefix: list[str], method: str, url: str, body: str = "", key: str = "any
     return run(*prefix, "curl", "--noproxy", "*", "-sS", "--fail-with-body", *signature, *data, "--request", method, url)
 
 
-def store_and_read(prefix: list[str], bucket_url: str) -> None:
-    s3(prefix, "PUT", bucket_url)
-    s3(prefix, "PUT", f"{bucket_url}/key", CONTENT)
-    read_back(prefix, bucket_url)
+def store_and_read(prefix: list[str], bucket_url: str, key: str = "any:any") -> None:
+    s3(prefix, "PUT", bucket_url, key=key)
+    s3(prefix, "PUT", f"{bucket_url}/key", CONTENT, key)
+    read_back(prefix, bucket_url, key)
 
 
-def read_back(prefix: list[str], bucket_url: str) -> None:
-    assert s3(prefix, "GET", f"{bucket_url}/key") == CONTENT, f"{bucket_url}/key has another content"
+def read_back(prefix: list[str], bucket_url: str, key: str = "any:any") -> None:
+    assert s3(prefix, "GET", f"{bucket_url}/key", key=key) == CONTENT, f"{bucket_url}/key has another content"
+
+
+def printed_key(log: str) -> str:
+    """The administrator's access key and secret, which the first start prints once."""
+    secrets = re.findall(r"  secret +(\w+)", log)
+    if len(secrets) != 1:
+        raise RuntimeError(f"the log has {len(secrets)} secrets")
+    return f"admin:{secrets[0]}"
 
 
 def install_hadoop(directory: Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.deploy import podman
 from tests.deploy.podman import IMAGE, Podman
-from tests.deploy.programs import CONTENT, OZONE_JAR, Deployment, eventually, install_hadoop, read_back, run, s3, store_and_read
+from tests.deploy.programs import CONTENT, OZONE_JAR, Deployment, eventually, install_hadoop, printed_key, read_back, run, s3, store_and_read
 from tests.harness.configuration import write_site
 from tests.harness.prerequisites import REPOSITORY, install_program
 
@@ -95,11 +95,14 @@ def assert_only_the_administrator_has_access(engine: Podman) -> None:
 def test_one_container_keeps_objects_over_a_restart(deployment: Deployment) -> None:
     with deployed(deployment, "single", {}) as project:
         engine = project.engine
-        eventually(store_and_read, engine.prefix, f"{S3}/first")
+        eventually(lambda: printed_key(project("logs", "--no-color")))
+        key = printed_key(project("logs", "--no-color"))
+        eventually(store_and_read, engine.prefix, f"{S3}/first", key)
         project.down()
         project.up()
-        eventually(read_back, engine.prefix, f"{S3}/first")
-        assert console(engine, "console/s3/request?path=first/key") == CONTENT
+        eventually(read_back, engine.prefix, f"{S3}/first", key)
+        with pytest.raises(RuntimeError):
+            console(engine, "console/s3/request?path=first/key")
         assert "first" in project("exec", "-T", "ozone", "ozone", "sh", "bucket", "list", "/s3v")
         deployment.assert_consistent(*engine.prefix, *project.command, "exec", "-T", "ozone", "ozone")
         project.down()

@@ -7,7 +7,7 @@ import pytest
 
 from tests.deploy.programs import Deployment, background, eventually, read_back, store_and_read
 from tests.deploy.servers import CORE_SITE, SITE, Server, installed
-from tests.harness import kerberos, manual
+from tests.harness import hosts, kerberos, manual
 
 DAEMONS, SECURITY, TLS, KERBEROS = "daemons.md", "security.md", "tls.md", "kerberos.md"
 ONE, THREE, SECURE = "One machine", "Three machines", "Three machines with security"
@@ -22,6 +22,7 @@ def configure(servers: list[Server], heading: str) -> None:
     for server in servers:
         server.follow(DAEMONS, "Preparing the machines")
         server.write(SITE, DAEMONS, heading)
+        server.replace(SITE, r"(?<=trusted.networks</name><value>)[^<]*", f"{hosts.SUBNET}.0/24")
         server.write(CORE_SITE, DAEMONS, heading, 1)
 
 

@@ -15,12 +15,14 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.deploy.programs import Deployment, background, eventually, read_back, run, store_and_read
+from tests.deploy.programs import Deployment, background, eventually, printed_key, read_back, run, store_and_read
 from tests.harness import hosts, invariants
 from tests.harness.prerequisites import REPOSITORY, Unavailable, virtual_environment
 
 STOP_TIMEOUT_SECONDS = 20
 START_INTERVAL_SECONDS = 1
+# The pods' network, which the operator fills in. It has the first 127 machines.
+TRUSTED = {"OZONE-SITE.XML_ozonide.trusted.networks": f"{hosts.SUBNET}.0/25"}
 YAML_TO_JSON = "import json, sys, yaml; print(json.dumps([d for f in sys.argv[1:] for d in yaml.safe_load_all(open(f))]))"
 
 
@@ -128,7 +130,7 @@ def pods() -> dict[str, Container]:
             # The secret is optional, and absent.
             declared = [it for it in container.get("env", []) if not it.get("valueFrom", {}).get("secretKeyRef", {}).get("optional")]
             fields = {it["name"]: it.get("value") or {"metadata.name": name}[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in declared}
-            environment = config_maps[container["envFrom"][0]["configMapRef"]["name"]] | fields
+            environment = config_maps[container["envFrom"][0]["configMapRef"]["name"]] | fields | TRUSTED
             probes = [["curl", "-fsS", f"http://{name}:{ports[it['port']]}{it['path']}"] for it in requests]
             service = workload["spec"].get("serviceName")
             found[name] = Container(f"{name}.{service}" if service else name, container["args"], environment, probes)
@@ -138,10 +140,11 @@ def pods() -> dict[str, Container]:
 def test_pods_become_ready_and_survive_new_addresses(deployment: Deployment) -> None:
     with deployed(deployment.binary, deployment.root, pods()) as engine:
         client = engine.prefix(hosts.CLIENT)
-        store_and_read(client, "http://s3g-0:9878/first")
+        key = printed_key("".join(log.read_text() for log in deployment.root.glob("s3g-*.log")))
+        store_and_read(client, "http://s3g-0:9878/first", key)
         engine.down()
         engine.up_in_reverse_order()
-        read_back(client, "http://s3g-1:9878/first")
-        store_and_read(client, "http://s3g-1:9878/second")
-        assert "second" in run(*client, "curl", "--noproxy", "*", "-fsS", "http://console-0:9888/api/v1/buckets")
+        read_back(client, "http://s3g-1:9878/first", key)
+        store_and_read(client, "http://s3g-1:9878/second", key)
+        assert "second" in engine.execute("s3g-0", "ozone", "sh", "bucket", "list", "/s3v")
         deployment.assert_consistent(*engine.prefix("s3g-0"), *engine.inside("s3g-0", "ozone"))

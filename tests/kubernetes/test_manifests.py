@@ -8,7 +8,9 @@ READY = "kubectl rollout status --timeout=15m statefulset,deployment"
 
 
 def install(namespace: Namespace) -> Objects:
-    namespace.shell("\n".join([*manual.listing("deploy/containers.md", "Kubernetes without Helm").splitlines()[:2], READY]))
+    create_secret = manual.listing("deploy/containers.md", "Kubernetes without Helm").splitlines()[0]
+    apply = """kubectl kustomize deploy/kubernetes | sed 's|trusted.networks: ""|trusted.networks: 10.0.0.0/8|' | kubectl apply -f -"""
+    namespace.shell("\n".join([create_secret, apply, READY]))
     return Objects(namespace.address("s3g"), "admin", "change-this")
 
 

@@ -12,7 +12,7 @@ from tests.harness.prerequisites import REPOSITORY
 from tests.kubernetes.node import helm_directory
 
 EVERYTHING = {
-    "security": {"enabled": False},
+    "security": {"enabled": False, "trustedNetworks": ["10.244.0.0/16"]},
     "hdfs": {"replicas": 2},
     "nbd": {"enabled": True, "tlsSecret": "nbd"},
     "backup": {"schedule": "0 2 * * *", "claim": "backups"},
@@ -64,6 +64,7 @@ def test_an_upgrade_in_steps_holds_the_later_daemons_back(step: str, upgraded: s
         ({"om": {"storage": {"size": "20GB"}}}, "size"),
         ({"security": {"enabled": "no"}}, "enabled"),
         ({"hdfs": {"replicas": 1}}, "security.enabled"),
+        ({"security": {"enabled": False}}, "security.trustedNetworks"),
         ({"nbd": {"enabled": True}}, "nbd.tlsSecret"),
         ({"backup": {"schedule": "0 2 * * *"}}, "backup.claim"),
     ],

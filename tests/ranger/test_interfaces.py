@@ -190,8 +190,8 @@ def test_a_block_volume_cannot_be_created_or_deleted_against_it(guarded):
 
 
 @pytest.mark.parametrize("checks_subtrees", [False, True])
-def test_deleting_or_renaming_a_directory_asks_about_what_is_below_it_only_if_configured(start, checks_subtrees):
-    guarded = start(settings={"ozonide.ranger.subtrees.checked": checks_subtrees})
+def test_deleting_or_renaming_a_directory_asks_about_what_is_below_it_unless_configured(start, checks_subtrees):
+    guarded = start(settings={} if checks_subtrees else {"ozonide.ranger.subtrees.checked": False})
     guarded.run("sh", "bucket", "create", f"s3v/{BUCKET}", "--layout", "FILE_SYSTEM_OPTIMIZED")
     for key in ("top/secret/x", "other/x"):
         guarded.put(f"s3v/{BUCKET}/{key}", CONTENT)
@@ -203,6 +203,19 @@ def test_deleting_or_renaming_a_directory_asks_about_what_is_below_it_only_if_co
     guarded.enforce(policy("*/*/*", [item("@public")]), policy(f"s3v/{BUCKET}/closed/*", deny=[item("bob", "create")]))
     guarded.run("fs", "-mv", f"{root}/moved", f"{root}/free", user="bob")
     assert bool(guarded.attempt("fs", "-mv", f"{root}/free", f"{root}/closed", user="bob").returncode) == checks_subtrees
+
+
+def test_no_rename_lifts_a_deny(start):
+    guarded = start()
+    guarded.run("sh", "bucket", "create", f"s3v/{BUCKET}", "--layout", "FILE_SYSTEM_OPTIMIZED")
+    for key in ("top/secret/pay", "open/a.key"):
+        guarded.put(f"s3v/{BUCKET}/{key}", CONTENT)
+    denies = [policy(f"s3v/{BUCKET}/{keys}", deny=[item("bob", "read")]) for keys in ("*.key", "top/secret/*")]
+    guarded.enforce(policy("*/*/*", [item("@public")]), *denies)
+    for source, target in (("top", "mine"), ("top/secret/pay", "pay"), ("open/a.key", "open/a.txt")):
+        guarded.denied("sh", "key", "rename", f"s3v/{BUCKET}", source, target, user="bob")
+    for source, target in (("top/secret/pay", "top/secret/wages"), ("open", "other")):
+        guarded.run("sh", "key", "rename", f"s3v/{BUCKET}", source, target, user="bob")
 
 
 def test_changes_to_tenants_are_rejected_by_name(start):

@@ -326,6 +326,7 @@ READS = {"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3
         ({"sessionPolicy": {"statement": [READS]}}, "denies everything"),
         ({"sessionPolicy": {"Statement": [READS | {"Conditions": {}}]}}, "an Allow is left out"),
         ({"sessionPolicy": {"Statement": [READS | {"Condition": {"Bool": "aws:SecureTransport"}}]}}, "an Allow is left out"),
+        ({"sessionPolicy": {"Version": "2012-10-17", "Statement": []}}, ""),
         ({"expiration": 1_900_000_000}, "it is not moved"),
     ],
 )
@@ -338,3 +339,17 @@ def test_a_limit_that_cannot_be_read_is_not_dropped(clusters: Clusters, tmp_path
     manifest = re.sub(r"(?m)^#.*", "", (tmp_path / "team.yaml").read_text())
     assert "Allow" not in manifest
     assert ("job" in manifest) == ("Deny" in manifest)
+
+
+@pytest.mark.parametrize(
+    ("condition", "translated"),
+    [({"StringEquals": {"s3:versionid": [""]}}, "StringEqualsIfExists"), ({"StringNotEquals": {"aws:Referer": [""]}}, "Null")],
+)
+def test_a_condition_on_an_empty_value_keeps_its_meaning(clusters: Clusters, tmp_path: pathlib.Path, condition: object, translated: str) -> None:
+    account = {"parent": "ann", "secretKey": "secret-of-job", "status": "on"}
+    account["sessionPolicy"] = {"Statement": [READS, READS | {"Effect": "Deny", "Condition": condition}]}
+    with zipfile.ZipFile(tmp_path / "iam.zip", "w") as export:
+        export.writestr("iam-assets/users.json", json.dumps({"ann": {"secretKey": "secret-of-ann", "status": "enabled"}}))
+        export.writestr("iam-assets/svcaccts.json", json.dumps({"job": account}))
+    subprocess.run([clusters.binary, "admin", "from-minio", "iam.zip", "-o", "team.yaml"], cwd=tmp_path, capture_output=True, check=True)
+    assert translated in (tmp_path / "team.yaml").read_text()

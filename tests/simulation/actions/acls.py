@@ -109,7 +109,7 @@ class Acls(Sharing):
         with self.interlude([*update, user], Change(EVERYWHERE, ANY_CONTENT, {user}), [*update, self.superuser]):
             pass
 
-    @action(weight=3, covers=["sh bucket permissions enable", "sh bucket permissions disable"])
+    @action(weight=3, covers=["sh bucket permissions enable", "sh bucket permissions disable", "sh bucket permissions list"])
     def try_modes(self, choice: random.Random) -> None:
         """Enforces modes for a while. They stay stored afterwards, and must not open the snapshots taken before they are next enforced."""
         if self.layout != "FILE_SYSTEM_OPTIMIZED":
@@ -126,6 +126,10 @@ class Acls(Sharing):
                 self.survey.changing(f"chmod {mode} {path}", Change([path], ANY_CONTENT, sets_permission=True)),
             ):
                 command(self.run, None, "fs", "-chmod", mode, f"{self.root}/{path}")
+                if f"\t/{path}\n" not in command(self.run, None, *switch, "list", self.root).decode():
+                    raise Violation("truth: a mode that restricts is not listed", path)
+                # It would go on restricting after the interlude.
+                command(self.run, None, "fs", "-chmod", "666", f"{self.root}/{path}")
 
     def outsiders(self, *roots: str) -> dict[str, set[str]]:
         return {path: set(USERS) - entry.readers for path, entry in self.view.items() if is_within(path, *roots)}

@@ -166,7 +166,7 @@ class Credentials(Issuing):
 
     def add_user(self, user: str) -> None:
         with self.ledger.setting({f"the user {user}": self.ledger.new(), f"the secret of {user}": self.ledger.new()}) as conditions:
-            key = printed_key(self.ozone("admin", "user", "add", user, "-e"))
+            key = printed_key(self.ozone("admin", "user", "add", "--inherit", user, "-e"))
         self.add_signer(Signer(f"the first key of {user}", S3(self.run, key), user, conditions))
         self.set_permission(user, PRESENT)
 

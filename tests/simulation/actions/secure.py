@@ -49,7 +49,7 @@ class AccessControl(Feature):
 
     def start(self) -> None:
         if Secure.NAME not in self.run.features:
-            self.site.s3_credentials = printed_key(self.run.ozone("admin", "user", "add", "root", "-e"))
+            self.site.s3_credentials = printed_key(self.run.ozone("admin", "user", "add", "--inherit", "root", "-e"))
 
     def roll_back(self, since: float) -> None:
         if "single-account" in self.run.features:

@@ -339,3 +339,17 @@ async fn a_rival_suspends_a_leader_until_it_is_restarted() {
         assert_eq!(suspension.condition(), expected, "the other member {other}");
     }
 }
+
+#[tokio::test]
+async fn without_spnego_a_secure_cluster_gives_checkpoints_only_to_the_machines_of_its_servers() {
+    for (is_secure, client, status) in
+        [("true", "192.0.2.1", 200), ("true", "192.0.2.2", 403), ("false", "192.0.2.2", 200)]
+    {
+        let mut conf = Configuration::default();
+        conf.set("ozone.security.enabled", is_secure);
+        let page = Router::new().route("/dbCheckpoint", axum::routing::get(async || "secrets"));
+        let guarded = settings(&conf).only_from(|| vec!["192.0.2.1".to_owned()], page);
+        let from_client = guarded.layer(axum::Extension(crate::Remote(client.parse().unwrap())));
+        assert_eq!(get(&from_client, "/dbCheckpoint").await.status(), status, "{client}");
+    }
+}

@@ -90,10 +90,8 @@ fn with_port(address: String, port: u16) -> String {
 
 impl Hdfs {
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
-        let bind_host = |name: &str| {
-            let (own, hadoop) = (format!("ozonide.hdfs.{name}"), format!("dfs.namenode.{name}"));
-            if conf.is_set(&own) || !conf.is_set(&hadoop) { own } else { hadoop }
-        };
+        let bind_host =
+            |own: &str, hadoop: &str| if conf.is_set(own) { own } else { hadoop }.to_owned();
         let rpc_host = conf.string("dfs.namenode.rpc-bind-host", "0.0.0.0")?;
         // Other machines have no use for the data port of a gateway whose RPC port is on loopback.
         let data_host = ozone_transport::default_bind_host(&rpc_host);
@@ -106,9 +104,12 @@ impl Hdfs {
         };
         let keys = HttpKeys {
             address: "ozonide.hdfs.http-address".to_owned(),
-            bind_host: bind_host("http-bind-host"),
+            bind_host: bind_host("ozonide.hdfs.http-bind-host", "dfs.namenode.http-bind-host"),
             https_address: "ozonide.hdfs.https-address".to_owned(),
-            https_bind_host: bind_host("https-bind-host"),
+            https_bind_host: bind_host(
+                "ozonide.hdfs.https-bind-host",
+                "dfs.namenode.https-bind-host",
+            ),
             enabled: "ozonide.hdfs.http.enabled",
             port: 19870,
             auth: Some(AuthKeys {

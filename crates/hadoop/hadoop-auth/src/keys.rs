@@ -484,15 +484,15 @@ mod tests {
 
     #[test]
     fn a_running_client_takes_the_key_that_replaces_its_own() {
-        let [old, new] = [(); 2].map(|()| Keys::parse(&Keys::new_cluster()).unwrap());
+        let [old, new] =
+            [(); 2].map(|()| Keys::parse(&Keys::new_cluster()).unwrap().give("alice").unwrap());
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, old.give("alice").unwrap()).unwrap();
+        std::fs::write(&file, &old).unwrap();
         let (running, mut now) = (Keys::read(file.path()).unwrap(), Instant::now());
-        for (text, expected) in
-            [("half written".to_owned(), &old), (new.give("alice").unwrap(), &new)]
-        {
+        for (text, expected) in [("half written", &old), (&new, &new)] {
             std::fs::write(&file, text).unwrap();
             now += REREAD_INTERVAL;
+            let expected = Keys::parse(expected).unwrap();
             assert!(running.login_key("alice", now) == expected.keys_of("alice").next());
         }
     }

@@ -384,7 +384,7 @@ fn rack(conf: &Configuration) -> anyhow::Result<Option<String>> {
 /// The key of the address on which all ports listen.
 const BIND_HOST: &str = "ozonide.datanode.bind.host";
 
-/// The address in the first of these keys that names one, or else all interfaces.
+/// The address in the first of these keys that names one. The default is all interfaces, unless the datanode and its SCMs have loopback addresses.
 fn bind_address(conf: &Configuration, keys: &[&str]) -> anyhow::Result<IpAddr> {
     for key in keys {
         let Some(host) = conf.get(key)?.filter(|host| host != "0.0.0.0") else { continue };
@@ -395,7 +395,11 @@ fn bind_address(conf: &Configuration, keys: &[&str]) -> anyhow::Result<IpAddr> {
             .inspect(|ip| ozone_transport::follow_host(&host, *ip))
             .ok_or_else(|| conf.malformed(key, &host, accepted).into());
     }
-    Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
+    let is_local = |host: &str| matches!(host, "localhost" | "127.0.0.1");
+    let is_alone = conf.get("hdds.datanode.hostname")?.is_some_and(|host| is_local(&host))
+        && scm_addresses_for_datanodes(conf)
+            .is_ok_and(|scms| scms.iter().all(|scm| is_local(&scm.host)));
+    Ok(IpAddr::V4(if is_alone { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED }))
 }
 
 fn http(conf: &Configuration) -> anyhow::Result<HttpSettings> {

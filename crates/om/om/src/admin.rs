@@ -113,6 +113,9 @@ impl Protocol for OmAdminProtocol {
             return match method {
                 "decommission" => Ok(encode(&DecommissionOmResponse { success: false, error_msg })),
                 "compactDB" => Ok(encode(&CompactResponse { success: false, error_msg })),
+                fsck::METHOD => {
+                    Ok(encode(&crate::reference_scan::denial(&error_msg.unwrap_or_default())))
+                }
                 _ => Err(denied(denial)),
             };
         }

@@ -118,6 +118,11 @@ impl ReferenceScans {
     }
 }
 
+/// The response to a caller who may not scan.
+pub(crate) fn denial(why: &str) -> ScanResponse {
+    ended(ScanState::Failed, &format!("PERMISSION_DENIED {why}"))
+}
+
 fn ended(state: ScanState, message: &str) -> ScanResponse {
     ScanResponse { state: state.into(), message: message.to_owned(), ..ScanResponse::default() }
 }

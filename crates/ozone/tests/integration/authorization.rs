@@ -51,7 +51,7 @@ const RESTRICTED_IN_JAVA: &str = "AllocateContainer GetContainer DeleteContainer
     listReconfigureProperties";
 
 /// The callers that the manual allows for a call.
-fn rule(port: &str, call: &str) -> Vec<&'static str> {
+pub fn rule(port: &str, call: &str) -> Vec<&'static str> {
     let rows = MANUAL.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     let mut rows = rows.filter(|cells| {
         cells.len() == 5 && cells[1].contains(port) && cells[2].contains(&format!("`{call}`"))
@@ -77,7 +77,7 @@ fn roles(principal: &str, port: &str) -> Vec<&'static str> {
 }
 
 /// All values of a protobuf enum.
-fn all<T: TryFrom<i32>>() -> impl Iterator<Item = T> {
+pub fn all<T: TryFrom<i32>>() -> impl Iterator<Item = T> {
     (0..2000).filter_map(|number| T::try_from(number).ok())
 }
 
@@ -315,8 +315,7 @@ async fn walk_commands(cluster: &Cluster, pipeline: &Pipeline) -> Vec<String> {
         let block = BlockId { container, local: LocalId(7), bcsid: 0 };
         let allowed = rule("9859", name)[0];
         for (granted, encoded_token) in tokens(&key, block) {
-            let passes =
-                granted == allowed || allowed == "any well-formed token" && encoded_token.is_some();
+            let passes = granted == allowed;
             let request = Request { encoded_token, ..command(kind, block, node) };
             if passes && allowed.starts_with("block token") {
                 let elsewhere = Request { container_id: 2000, ..request.clone() };

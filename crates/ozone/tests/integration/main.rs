@@ -6,6 +6,7 @@ mod harness;
 
 mod admin;
 mod authorization;
+mod callers;
 mod daemons;
 mod debug;
 mod environment;

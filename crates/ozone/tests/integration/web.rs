@@ -87,7 +87,7 @@ fn a_console_login_ends_with_its_access_key() {
     let admins = format!("ozone.administrators={},boss", ozone_client::user::current());
     let cluster = start(&["ozonide.s3.access.control=true", &admins]);
     let console = Port::of(&cluster, "console");
-    let added = cluster.ok("admin user add boss -e");
+    let added = cluster.ok("admin user add --inherit boss -e");
     let secret = added.split("SECRET_ACCESS_KEY=").nth(1).unwrap().lines().next().unwrap();
     let key = json!({ "accessKey": "boss", "secret": secret.trim_matches('\'') }).to_string();
     let [first, second, third] =
@@ -96,7 +96,7 @@ fn a_console_login_ends_with_its_access_key() {
 
     cluster.ok("admin user remove boss");
     assert_eq!(console.change_user(&first, "addUser", "boss"), 401);
-    cluster.ok("admin user add boss");
+    cluster.ok("admin user add --inherit boss");
     assert_eq!(console.status("GET /api/v1/volumes", &[&second]), 401);
     wait_until("the end of the session", || {
         console.status("GET /console/s3/request", &[&third]) == 401
@@ -114,11 +114,12 @@ fn a_console_visitor_manages_only_the_access_key_of_their_principal() {
         assert_eq!(console.change_user(&login, "addUser", "alice"), 403);
         assert_eq!(console.change_user(&login, "addUser", "alice@KEYS"), 200);
         assert_eq!(console.change_user(&login, "renewSecret", "alice@KEYS"), 200);
-        assert_eq!(
-            console.change_user(cluster.ok("keys header").trim(), "removeUser", "alice@KEYS"),
-            200
-        );
+        cluster.ok("s3 revokesecret -y -u alice@KEYS");
     }
+    assert_eq!(
+        console.change_user(cluster.ok("keys header").trim(), "removeUser", "alice@KEYS"),
+        200
+    );
 }
 
 #[test]

@@ -344,7 +344,7 @@ impl Session<'_> {
             }
             Operation::Concat(name, _)
             | Operation::Truncate(name, _)
-            | Operation::ClearMode(name) => {
+            | Operation::OpenMode(name) => {
                 let at =
                     fs.tree_path(&path(name), false).await?.expect("the layout is FSO").location;
                 let (client, old) =
@@ -367,7 +367,7 @@ impl Session<'_> {
                     Operation::Truncate(_, length) => {
                         Action::Truncate(old.len.saturating_sub(length) as u64)
                     }
-                    _ => Action::SetMode(0),
+                    _ => Action::SetMode(0o777),
                 };
                 client.change_inode(&Change::new(VOLUME, &at.bucket, name, action), None).await?;
                 Ok(true)

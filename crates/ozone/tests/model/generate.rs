@@ -234,7 +234,7 @@ impl Draw {
         match self.0.random_range(0..if model.is_tree() { 30 } else { 18 }) {
             18..=22 => Operation::Concat(used, self.pick(&LENGTHS[1..])),
             23..=26 => Operation::Truncate(used, self.pick(&LENGTHS)),
-            27.. => Operation::ClearMode(used),
+            27.. => Operation::OpenMode(used),
             13..=15 => Operation::Append(used, self.pick(&LENGTHS)),
             16 | 17 => Operation::Replace(used, self.used_name(model)),
             0 | 1 => Operation::Put(name, self.content(), Properties::default()),

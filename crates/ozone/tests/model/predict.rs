@@ -84,7 +84,7 @@ impl Request {
             O::Append(name, length) => self.resize(name, |old| old + length),
             O::Concat(name, length) => self.concat(name, length),
             O::Truncate(name, length) => self.resize(name, |old| old.saturating_sub(length)),
-            O::ClearMode(name) => self.change(name, Action::PutObjectAcl, |_| true),
+            O::OpenMode(name) => self.change(name, Action::PutObjectAcl, |_| true),
             O::Replace(from, to) => self.replace(from, to),
             O::CreateSnapshot(name) | O::DeleteSnapshot(name) | O::RestoreSnapshot(name, _) => {
                 self.snapshot_command(operation, name)

@@ -140,7 +140,7 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (shell, Operation::CreateSnapshot("first")),
         (shell, Operation::AddKeyAcl("d/x", User::Bob, "r")),
         (Caller { api: Api::FileSystem, ..BOB }, Operation::Append("d/x", 1)),
-        (files, Operation::ClearMode("d/x")),
+        (files, Operation::OpenMode("d/x")),
         (files, Operation::Truncate("d/x", 3000)),
         (files, Operation::Append("d/x", 100)),
         (files, Operation::Truncate("d/x", 62_700)),

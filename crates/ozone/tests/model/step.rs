@@ -192,8 +192,8 @@ pub enum Operation {
     Concat(&'static str, usize),
     /// Cuts so many bytes from the end of a file, as `hdfs://` does.
     Truncate(&'static str, usize),
-    /// Sets the mode 000, which binds nobody in a bucket that does not enforce it.
-    ClearMode(&'static str),
+    /// Sets the mode 777, which restricts nobody, and grants nothing in a bucket that does not enforce it.
+    OpenMode(&'static str),
     /// Creates a multipart upload and uploads its parts.
     BeginUpload(&'static str, Content, Properties),
     CompleteUpload(&'static str),

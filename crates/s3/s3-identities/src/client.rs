@@ -222,8 +222,10 @@ impl Identities<'_> {
             updates: inherits,
             ..Change::default()
         };
+        // Users may fetch their own secret, although only administrators create users.
+        let is_for_administrators = |error: &ClientError| matches!(error, ClientError::Om(om) if om.message.starts_with("Only administrators"));
         match self.submit(change).await {
-            Err(error) if !is_unsupported(&error) => Err(error),
+            Err(error) if !is_unsupported(&error) && !is_for_administrators(&error) => Err(error),
             _ => self.0.get_s3_secret(name).await,
         }
     }
@@ -293,6 +295,16 @@ impl Identities<'_> {
         let others: Vec<_> =
             others.filter(|name| name != user && short(name) == short(user)).collect();
         if short(user) == user && !others.is_empty() {
+            // A Deny under one name must not be lifted while another name still works.
+            match self.set_disabled(user, true).await {
+                Err(error)
+                    if !is_unsupported(&error)
+                        && error.status() != Some(Status::AccessIdNotFound) =>
+                {
+                    return Err(error);
+                }
+                _ => {}
+            }
             for name in &others {
                 self.remove_with_policies(name).await?;
             }

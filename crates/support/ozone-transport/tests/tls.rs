@@ -129,6 +129,32 @@ async fn daemons_want_a_certificate_of_their_cluster_from_each_other() {
 }
 
 #[tokio::test]
+async fn the_members_of_a_service_accept_no_other_kind_of_daemon() {
+    let ours = Authority::new("ours");
+    let daemon = |name: &str| {
+        ours.member(|params| {
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            if name.starts_with("scm-sub") {
+                params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            }
+        })
+    };
+    for (server, client, is_accepted) in [
+        ("om@a", "om@b", true),
+        ("om@a", "dn@a", false),
+        ("scm-sub@a", "scm-sub@b", true),
+        ("scm-sub@a", "om@a", false),
+    ] {
+        let caller = daemon(client).client(Peers::Daemons).unwrap();
+        assert_eq!(
+            meet(&daemon(server), Peers::Members, caller).await,
+            is_accepted,
+            "{client} at {server}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_daemon_may_show_the_certificate_with_which_it_signs() {
     let ours = Authority::new("ours");
     let signer = ours.member(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));

@@ -37,7 +37,7 @@ impl World {
 
     async fn delete_identities(&self) -> Result<()> {
         let known = self.oracle().bucket.identities.clone();
-        let users = known.users.into_iter().map(|user| RemoveUser(user, false));
+        let users = known.users.into_iter().rev().map(|user| RemoveUser(user, false));
         for action in users.chain(known.roles.into_keys().map(RemoveRole)) {
             Box::pin(self.perform(action)).await?;
         }
@@ -81,10 +81,11 @@ impl World {
         );
         self.owner.delete_bucket(VOLUME, BUCKET).await?;
         Box::pin(self.delete_identities()).await?;
-        let deleted_roles = self.oracle().bucket.identities.deleted_roles.len();
+        let known = self.oracle().bucket.identities.clone();
+        let tombstones = known.deleted_roles.len() + known.removed.len();
         for (slot, table) in tables::ALL.iter().enumerate() {
             let stays = [tables::USER.slot, tables::VOLUME.slot, tables::META_SLOT].contains(&slot);
-            let kept = if slot == tables::IDENTITY.slot { deleted_roles } else { 0 };
+            let kept = if slot == tables::IDENTITY.slot { tombstones } else { 0 };
             require!(
                 stays || self.cluster.lock().om.count(slot) == kept,
                 rule,

@@ -477,8 +477,8 @@ fn a_deny_passes_to_the_other_name_of_a_removed_user_or_the_removal_fails() {
             &[
                 Do(PutUser("carol@KEYS")),
                 Do(PutUser("carol")),
-                Do(DenyUser("carol", true)),
-                Begin(0, 2, RemoveUser("carol", listing_fails)),
+                Do(DenyUser("carol@KEYS", true)),
+                Begin(0, 2, RemoveUser("carol@KEYS", listing_fails)),
                 Do(Failover),
             ],
         );

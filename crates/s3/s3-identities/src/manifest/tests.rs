@@ -239,18 +239,9 @@ fn an_access_key_in_the_environment_owns_the_buckets_and_administers() {
 }
 
 #[test]
-fn half_a_credential_in_the_environment_is_an_error() {
+fn a_secret_in_the_environment_needs_its_access_key() {
     assert!(environment(&[]).manifest().unwrap().is_none());
-    for (given, missing) in
-        [("OZONIDE_ACCESS_KEY", "OZONIDE_SECRET_KEY"), ("OZONIDE_SECRET_KEY", "OZONIDE_ACCESS_KEY")]
-    {
-        assert!(
-            environment(&[(given, "something")])
-                .manifest()
-                .err()
-                .unwrap()
-                .to_string()
-                .starts_with(missing)
-        );
-    }
+    let error = environment(&[("OZONIDE_SECRET_KEY", "something")]).manifest().err().unwrap();
+    assert!(error.to_string().starts_with("OZONIDE_ACCESS_KEY"));
+    assert!(!environment(&[("OZONIDE_ACCESS_KEY", "admin")]).has_secret_of("admin").unwrap());
 }

@@ -6,7 +6,7 @@ use s3_identities::Identities;
 
 use super::index_of;
 use super::recovery::BACKUPS;
-use crate::oracle::{Key, short_name};
+use crate::oracle::{Key, Rule, require, short_name};
 use crate::step::{Name, Nth};
 use crate::world::World;
 
@@ -24,7 +24,19 @@ impl World {
     pub(super) async fn put_user(&self, user: Name) -> Result<()> {
         let _round = self.exclusively(BACKUPS)?;
         let (secret, id) = (self.oracle().next_id(), user.to_owned());
-        self.identities().put(Action::CreateKey(access_key(&id, user, secret, None))).await?;
+        let key = || Action::CreateKey(access_key(&id, user, secret, None));
+        if self.oracle().bucket.identities.removed.get(short_name(user)) == Some(&true) {
+            let is_rejected = self.identities().put(key()).await.is_err();
+            require!(
+                is_rejected,
+                Rule::RevokedCredentialFails,
+                "the removed user {user} gets a key"
+            );
+            let new = identity::User { name: id.clone(), inherits: true, ..Default::default() };
+            self.identities().put(Action::CreateUser(new)).await?;
+            self.oracle().bucket.identities.removed.insert(short_name(user), false);
+        }
+        self.identities().put(key()).await?;
         let known = &mut self.oracle().bucket.identities;
         let is_disabled = known.keys.get(user).is_some_and(|old| old.is_disabled);
         known.keys.insert(id, Key { user, secret, is_disabled, expires: None });

@@ -22,6 +22,8 @@ pub struct Identities {
     /// The roles, each with the id of its secret.
     pub roles: BTreeMap<Name, Id>,
     pub deleted_roles: BTreeSet<Name>,
+    /// The short names of the users who were ever removed, each with whether it is still locked out.
+    pub removed: BTreeMap<Name, bool>,
     /// The short names of the users to whom a policy with a Deny applies.
     pub denied: BTreeSet<Name>,
 }
@@ -53,12 +55,14 @@ impl Identities {
             .collect()
     }
 
-    /// Removes a user with their keys. The policies stay as long as the user exists under another name.
+    /// Removes a user with their keys; a short name stands for all of them. The policies stay as long as the user exists under another name.
     pub fn remove_user(&mut self, user: Name) {
-        self.users.remove(user);
-        self.keys.retain(|_, key| key.user != user);
+        let stays = |name: &str| name != user && short_name(name) != user;
+        self.users.retain(|name| stays(name));
+        self.keys.retain(|_, key| stays(key.user));
         if self.users.iter().all(|other| short_name(other) != short_name(user)) {
             self.denied.remove(short_name(user));
+            self.removed.insert(short_name(user), true);
         }
     }
 }

@@ -110,7 +110,11 @@ pub(super) fn prepare_removal(
         return Err(invalid("Administrators cannot remove themselves"));
     }
     if caller.rules.lists_admin(&Caller { user: &user, principal: name, ..*caller }) {
-        return Err(administrator_is_exempt(name, "removed"));
+        // The settings admit the name whatever is stored. Without security, its access keys are all that it has.
+        return match caller.rules.admins_enforced {
+            true => Err(administrator_is_exempt(name, "removed")),
+            false => Ok(String::new()),
+        };
     }
     Ok(if ns.has_level(FeatureLevel::REVOCATIONS) { user } else { String::new() })
 }

@@ -101,3 +101,18 @@ fn the_table_of_requests_is_that_of_the_code() {
     }
     assert!(documented.is_empty(), "no such types: {documented:?}");
 }
+
+#[test]
+fn a_renewal_that_is_applied_after_the_cancellation_does_not_bring_a_token_back() {
+    let mut om = Om::new();
+    let mut update = om_proto::UpdateRenewDelegationTokenRequest::default();
+    update.renew_delegation_token_request.token.identifier = "cancelled".into();
+    update.renew_delegation_token_response.response = Some(Default::default());
+    let renewal = OmRequest {
+        updated_renew_delegation_token_request: Some(update.into()),
+        ..kind(Type::RenewDelegationToken)
+    };
+    let renewal = OmRequest { agreed: om.prepared(create_volume("vol")).agreed, ..renewal };
+    assert_eq!(om.append(renewal).status(), Status::TokenErrorOther);
+    assert_eq!(om.ns().get_bytes(tables::DELEGATION_TOKEN_SLOT, b"cancelled").unwrap(), None);
+}

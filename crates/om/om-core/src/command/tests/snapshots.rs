@@ -262,7 +262,7 @@ fn policies_and_links_hold_inside_a_snapshot() {
     let om = &mut cluster.om;
     om.rules.s3_volume = "vol".into();
     om.grant(ObjectType::Volume, "/vol", bob_may(1));
-    om.grant(ObjectType::Bucket, "/vol/buck", bob_may(1));
+    om.grant(ObjectType::Bucket, "/vol/buck", bob_may(0b1001));
     for name in ["open", "secret"] {
         om.put(name, 1);
         om.grant(ObjectType::Key, &format!("/vol/buck/{name}"), bob_may(1));
