@@ -28,7 +28,7 @@ describe("an administrator", () => {
     browser = await launch();
     local = await cluster("admin", ["ozonide.s3.access.control=true"], ["--datanodes", "1"]);
     for (const user of [ADMIN, "alice"]) {
-      secrets[user] = (await local.ozone("admin", "user", "add", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
+      secrets[user] = (await local.ozone("admin", "user", "add", "--inherit", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
     }
     await local.ozone("sh", "volume", "create", "/analytics", "--space-quota", "1TB");
     for (const bucket of ["warehouse", "scratch"]) {

@@ -68,7 +68,8 @@ function launch() {
  * `expected` matches the errors that the test provokes. The page's `questions` are confirmed, unless its `answer` resolves to false.
  */
 async function open(test, browser, url, expected, ...otherOrigins) {
-  const page = Object.assign(await browser.newPage({ viewport: WIDE, ignoreHTTPSErrors: true }), { questions: [], answer: () => true });
+  const context = await browser.newContext({ viewport: WIDE, ignoreHTTPSErrors: true });
+  const page = Object.assign(await context.newPage(), { questions: [], answer: () => true });
   page.setDefaultTimeout(PATIENCE_MS);
   const faults = [];
   page.on("console", (message) => message.type() === "error" && !expected?.test(message.text()) && faults.push(message.text()));
@@ -85,7 +86,7 @@ async function open(test, browser, url, expected, ...otherOrigins) {
       faults.push(`request to ${request.url()}`);
   });
   test.after(async () => {
-    await page.close();
+    await context.close();
     assert.deepEqual(faults, []);
   });
   await page.goto(url);

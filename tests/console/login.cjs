@@ -64,6 +64,33 @@ describe("with access control", () => {
     await title(second, "Log in");
   });
 
+  test("a new secret leaves the screen when another tab logs out, and the form says what a limited key cannot do", async (t) => {
+    const first = await visit(t, await add("user", "add", "eva"));
+    await follow(first, "Access keys");
+    await first.getByText("It cannot create or rotate keys").waitFor();
+    await press(first, "Create access key");
+    await first.getByLabel("New secret").waitFor();
+    const second = await first.context().newPage();
+    await second.goto(local.url);
+    await press(second, "Log out");
+    await first.getByLabel("New secret").waitFor({ state: "detached" });
+  });
+
+  test("the settings of a bucket show who has access by a policy of their own", async (t) => {
+    await add("user", "add", "fay");
+    const policy = path.join(local.home, "folder.json");
+    fs.writeFileSync(
+      policy,
+      JSON.stringify({ Statement: { Effect: "Allow", Action: "s3:PutObject", Resource: "arn:aws:s3:::sha*/in/*" } }),
+    );
+    await local.ozone("admin", "policy", "set", "fay", "inbox", policy);
+    const name = os.userInfo().username;
+    await local.ozone("sh", "bucket", "create", "/s3v/shared");
+    const page = await visit(t, await add("user", "add", "--inherit", name));
+    await page.goto(`${local.url}#/data?bucket=shared&settings=1`);
+    await page.getByText("fay changes sha*/in/*, by the policy inbox").waitFor();
+  });
+
   test("an ordinary user gets no operators' pages, and a read-only administrator only those", async (t) => {
     const page = await visit(t, await add("user", "add", "dan"));
     await title(page, "Data");
@@ -73,14 +100,18 @@ describe("with access control", () => {
     await title(page, "Access denied");
     await press(page, "Log out");
     await title(page, "Log in");
-    assert.deepEqual(await tabs(page), ["Overview", "Data"]);
-    assert.equal((await fetch(`${local.url}api/v1/datanodes`)).status, 200);
+    assert.deepEqual(await tabs(page), []);
+    assert.equal((await fetch(`${local.url}api/v1/datanodes`)).status, 401);
 
     const watcher = await add("user", "add", "watcher");
     const ofWatcher = await visit(t, watcher);
     assert.deepEqual([await status(ofWatcher, "cluster"), await status(ofWatcher, "users")], [200, 403]);
 
-    const closed = await local.recon("ozonide.recon.anonymous.enabled=false", "ozone.recon.http-address=127.0.0.1:0");
+    const open = await local.recon("ozonide.recon.anonymous.enabled=true", "ozone.recon.http-address=127.0.0.1:0");
+    t.after(open.stop);
+    assert.equal((await fetch(`${open.url}api/v1/datanodes`)).status, 200);
+
+    const closed = await local.recon("ozone.recon.http-address=127.0.0.1:0");
     t.after(closed.stop);
     const body = JSON.stringify({ accessKey: watcher[0], secret: watcher[1] });
     const { token } = await (await fetch(`${closed.url}console/s3/session`, { method: "PUT", body })).json();
@@ -91,7 +122,7 @@ describe("with access control", () => {
   });
 
   test("an administrator's key with an expiry or a policy opens only the data", async (t) => {
-    const plain = await add("user", "add", "boss");
+    const plain = await add("user", "add", "--inherit", "boss");
     const policy = path.join(local.home, "reads.json");
     fs.writeFileSync(policy, JSON.stringify({ Statement: { Effect: "Allow", Action: "s3:ListAllMyBuckets", Resource: "*" } }));
     for (const limit of [`--policy=${policy}`, "--expires=1d"]) {

@@ -27,7 +27,7 @@ function team() {
 
   /** Returns the secret. */
   async function addUser(user) {
-    secrets[user] = (await local.ozone("admin", "user", "add", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
+    secrets[user] = (await local.ozone("admin", "user", "add", "--inherit", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
     return secrets[user];
   }
 

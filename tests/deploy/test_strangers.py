@@ -72,7 +72,11 @@ def chart(work: Path) -> dict[str, Container]:
         port = next(it["containerPort"] for it in container["ports"] if it["name"] == container["readinessProbe"]["httpGet"]["port"])
         for number in range(min(workload["spec"]["replicas"], 3)):
             pod = f"{name}-{number}"
-            environment = {it["name"]: it["value"] for it in container["env"] if "value" in it} | {"POD": pod} | variables(site, {})
+            environment = (
+                {it["name"]: it["value"] for it in container["env"] if "value" in it and it["name"] != "OZONIDE_APPLY"}
+                | {"POD": pod}
+                | variables(site, {})
+            )
             command = container.get("command", []) + container.get("args", [])
             found[pod.removeprefix("ozone-")] = Container(f"{pod}.{name}{domain}", command, environment, ready(port))
     return found

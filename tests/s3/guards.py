@@ -12,7 +12,8 @@ from tests.s3.gateway import Client, S3Cluster, policy
 from tests.s3.principals import add_user
 
 ADMIN = {"AccessKeyId": "admin", "SecretAccessKey": "secret-of-admin"}
-VARIABLES = {"OZONIDE_ACCESS_KEY": ADMIN["AccessKeyId"], "OZONIDE_SECRET_KEY": ADMIN["SecretAccessKey"]}
+ADMINISTRATOR = {"OZONIDE_ACCESS_KEY": ADMIN["AccessKeyId"], "OZONIDE_SECRET_KEY": ADMIN["SecretAccessKey"]}
+VARIABLES = ADMINISTRATOR | {"OZONIDE_SINGLE_ACCOUNT": "false"}
 SINGLE_ACCOUNT = VARIABLES | {"OZONIDE_SINGLE_ACCOUNT": "true"}
 SETTING = "ozonide.s3.access.control"
 KEY_FILE = "ozonide.security.key.file"

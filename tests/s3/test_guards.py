@@ -51,7 +51,7 @@ def test_a_replaced_or_removed_administrator_is_none_any_more(own: S3Cluster) ->
     assert_denied(own.client_of(ADMIN, "iam").create_user, UserName="first")
     own.client("boss", "secret-of-boss", "iam").create_user(UserName="second")
     own.ozone("admin", "user", "remove", "boss")
-    assert_denied(own.client("boss", own.secret("boss"), "iam").create_user, UserName="third")
+    assert_denied(own.client_of(exported(own.ozone("admin", "user", "add", "boss", "-e")), "iam").create_user, UserName="third")
 
 
 def test_an_administrator_who_is_named_before_the_finalization_is_stored_after_it(own: S3Cluster) -> None:

@@ -84,7 +84,7 @@ def test_a_disabled_user_gets_no_working_key(cluster: S3Cluster, user: str) -> N
         assert "PERMISSION_DENIED" in cluster.attempt(*words.split(), HADOOP_USER_NAME=user).stderr, words
     cluster.ozone("s3", "revokesecret", "-y", "-u", user)
     assert "is disabled" in cluster.attempt("s3", "getsecret", HADOOP_USER_NAME=user).stderr
-    assert work(cluster, exported(cluster.ozone("admin", "user", "add", user, "-e"))) == [False]
+    assert work(cluster, exported(cluster.ozone("admin", "user", "add", "--inherit", user, "-e"))) == [False]
 
 
 def test_ending_the_sessions_of_a_user_leaves_their_keys_and_other_users(cluster: S3Cluster, user: str, user_key: Credentials) -> None:

@@ -9,7 +9,7 @@ import pytest
 from tests.harness.clusters import Clusters
 from tests.s3.errors import assert_denied
 from tests.s3.gateway import ACCESS_CONTROL, S3Cluster, exported, unique
-from tests.s3.guards import ADMIN, KEY_FILE, VARIABLES, login_of, member, restart
+from tests.s3.guards import ADMIN, ADMINISTRATOR, KEY_FILE, login_of, member, restart
 from tests.s3.principals import allow
 
 SECURE = pytest.mark.s3_cluster(ACCESS_CONTROL, "--secure")
@@ -54,7 +54,7 @@ def log_in(cluster: S3Cluster, keys: dict[str, str]) -> str:
 def team(clusters: Clusters) -> S3Cluster:
     """A new cluster that starts with nothing but an administrator."""
     cluster = clusters.add(S3Cluster(clusters.binary, clusters.directory("team"), {}))
-    restart(cluster, VARIABLES)
+    restart(cluster, ADMINISTRATOR)
     return cluster
 
 

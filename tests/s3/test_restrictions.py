@@ -88,7 +88,7 @@ def test_read_on_a_bucket_shows_no_names(cluster: S3Cluster) -> None:
 @pytest.mark.parametrize(
     ("daemon", "settings"),
     [
-        ("hdfs", {"dfs.namenode.rpc-bind-host": HOST, "ozonide.hdfs.address": "{0}", "ozonide.hdfs.data-address": f"{HOST}:0"}),
+        ("hdfs", {"dfs.namenode.rpc-bind-host": HOST, "ozonide.hdfs.address": "0.0.0.0:{0}", "ozonide.hdfs.data-address": f"{HOST}:0"}),
         ("s3g", {"ozone.s3g.http-address": f"{HOST}:{{0}}", "ozone.s3g.http-bind-host": None}),
     ],
 )
@@ -102,12 +102,13 @@ def test_a_loopback_address_binds_loopback(cluster: S3Cluster, daemon: str, sett
     cluster.down(daemon)
 
 
-def test_a_guard_that_is_not_enforced_prevents_the_start(clusters: Clusters) -> None:
+@pytest.mark.parametrize(("key", "value"), [("dfs.http.policy", "HTTPS_ONLY"), ("dfs.client.https.need-auth", "true")])
+def test_httpfs_does_not_serve_plain_http_against_a_guard_of_hadoop(clusters: Clusters, key: str, value: str) -> None:
     conf = clusters.directory("conf")
-    write_site(conf, {"ozonide.httpfs.http-address": f"{HOST}:0"})
-    write_site(conf, {"dfs.http.policy": "HTTPS_ONLY"}, "hdfs-site.xml")
+    write_site(conf, {"ozone.om.address": f"{HOST}:{free_ports(1)}", "ozonide.httpfs.http-address": f"{HOST}:0"})
+    write_site(conf, {key: value}, "hdfs-site.xml")
     done = subprocess.run([clusters.binary, "--config", conf, "httpfs"], capture_output=True, text=True, timeout=20, check=False)
-    assert done.returncode and "dfs.http.policy" in done.stderr
+    assert done.returncode and "https" in done.stderr.lower()
 
 
 @pytest.mark.s3_cluster(ACCESS_CONTROL)
@@ -121,7 +122,8 @@ def test_a_deny_on_an_address_holds_through_the_console(bucket: Bucket) -> None:
     token = json.loads(send(f"{console}console/s3/session", "PUT", login)[1])["token"]
     statuses = [send(f"{console}console/s3/request?path={bucket}/k", source=it, X_Console_Session=token)[0] for it in (HOST, OTHER_ADDRESS)]
     assert statuses == [200, 403]
-    assert signed(cluster, "GET", f"/{bucket}/k", headers={"x-ozonide-visitor": f"{HOST} 00 -"}).outcome == (403, "AccessDenied")
+    link = bucket.s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"})
+    assert [send(link)[0], send(link, source=OTHER_ADDRESS, X_Ozonide_Visitor=f"{HOST} 00 -")[0]] == [200, 403]
 
 
 @pytest.mark.s3_cluster(ACCESS_CONTROL)
@@ -139,6 +141,7 @@ def test_an_upload_id_cannot_reach_the_upload_of_another_key(bucket: Bucket) -> 
         assert_fails("NoSuchUpload", call, Bucket=bucket, Key="pay", UploadId=f"b/{upload['UploadId']}")
 
 
+@pytest.mark.s3_cluster(ACCESS_CONTROL)
 def test_chunk_signatures_that_cannot_be_verified_are_rejected(bucket: Bucket) -> None:
     body = f"1;chunk-signature={'0' * 64}\r\nx\r\n0;chunk-signature={'0' * 64}\r\n\r\n"
     headers = {"x-amz-decoded-content-length": "1", "content-encoding": "aws-chunked"}

@@ -181,18 +181,18 @@ def test_a_deny_on_access_keys_holds_under_every_name(team: Team) -> None:
 def test_a_new_user_inherits_nothing_from_a_removed_one_who_had_two_names(team: Team) -> None:
     statement = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
     team.ozone("admin", "policy", "set", team.bob, "all", "-", given=json.dumps({"Statement": statement}))
-    for name in (team.bob, f"{team.bob}@KEYS"):
-        assert team.attempt("admin", "user", "remove", name).returncode == 0
-    team.ozone("admin", "user", "add", team.bob)
+    assert f"{team.bob}@KEYS" in team.attempt("admin", "user", "remove", team.bob).stderr
+    assert team.bob not in team.ozone("admin", "user", "list")
+    team.ozone("admin", "user", "add", "--inherit", team.bob)
     assert "all" not in team.attempt("admin", "policy", "list", team.bob).stdout
 
 
 @WITH_ACCESS_CONTROL
 def test_removing_one_name_lifts_no_deny_of_the_other(team: Team) -> None:
     team.grant_bob("r", "r")
-    team.deny_reading(team.bob)
-    assert f"{team.bob}@KEYS" in team.attempt("admin", "user", "remove", team.bob).stderr
-    assert_denied(team.s3(f"{team.bob}@KEYS").get_object, **team.key)
+    team.deny_reading(f"{team.bob}@KEYS")
+    assert f"same user as {team.bob}," in team.attempt("admin", "user", "remove", f"{team.bob}@KEYS").stderr
+    assert_denied(team.s3(team.bob).get_object, **team.key)
 
 
 @BOTH_MODES

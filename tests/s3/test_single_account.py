@@ -218,13 +218,13 @@ def test_a_bucket_of_a_file_without_an_owner_belongs_to_the_account_also_in_the_
     assert f"  {team}: {{}}\n" in cluster.ozone("admin", "export")
 
 
-def test_commands_warn_of_the_rights_that_come_with_a_name(cluster: S3Cluster, team: Bucket) -> None:
+def test_the_rights_that_come_with_a_name_need_an_option(cluster: S3Cluster, team: Bucket) -> None:
     (name, _), account = member(cluster), team.s3.get_bucket_acl(Bucket=team)["Owner"]["ID"]
     cluster.ozone("sh", "bucket", "update", "--user", name, f"/s3v/{team}")
-    assert f"still belong to {name}, and so would to a new user of that name: {team}" in cluster.attempt("admin", "user", "remove", name).stderr
-    assert "administrator" not in cluster.attempt("admin", "user", "add", name).stderr
-    assert "has the name of an administrator" in cluster.attempt("admin", "user", "add", account).stderr
-    cluster.ozone("admin", "user", "remove", account)
+    assert f"still belong to {name}: {team}" in cluster.attempt("admin", "user", "remove", name).stderr
+    assert "belonged to a removed user" in cluster.attempt("admin", "user", "add", name).stderr
+    assert "is the name of an administrator" in cluster.attempt("admin", "user", "add", account).stderr
+    cluster.ozone("admin", "user", "add", "--inherit", name)
 
 
 def test_the_dry_run_lists_exactly_what_the_switch_then_takes(clusters: Clusters) -> None:

@@ -367,6 +367,9 @@ fn run<D>(
     crate::memory::tend();
     let mut conf = global.configuration()?;
     Environment::default().configure(&mut conf)?;
+    if matches!(name, "hdfs" | "httpfs") {
+        adopt_hadoop_http_policy(&mut conf)?;
+    }
     check(&conf)?;
     let daemons = [vec![name], embedded::names(&conf, name)?].concat();
     let unenforced = report_guards(&mut conf, &daemons)?;
@@ -429,6 +432,18 @@ fn runtime(workers: Option<usize>) -> std::io::Result<tokio::runtime::Runtime> {
 /// How long work that was left on the way may hold up the end of the process.
 pub const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Applies `dfs.http.policy=HTTPS_ONLY` of Hadoop's files, which Ozone's default for its other name would override.
+fn adopt_hadoop_http_policy(conf: &mut Configuration) -> Result<(), ConfigError> {
+    const POLICY: &str = "ozone.http.policy";
+    for name in ["hdfs-site.xml", "core-site.xml"] {
+        let policy = conf.of_file(name)?.map(|file| file.get(POLICY)).transpose()?.flatten();
+        if !conf.is_set(POLICY) && policy.is_some_and(|it| it.eq_ignore_ascii_case("HTTPS_ONLY")) {
+            conf.set(POLICY, "HTTPS_ONLY");
+        }
+    }
+    Ok(())
+}
+
 /// Names the guards that the `daemons` of this process do not enforce, and records them for `ozone admin status`. It fails
 /// for one that would keep somebody out.
 pub(crate) fn report_guards(
@@ -460,7 +475,7 @@ fn report(conf: &Configuration, named: &[UnenforcedSetting]) {
             tracing::warn!("{setting}");
         }
     }
-    for (key, place) in conf.overridden_by_defaults() {
+    for (key, place) in conf.overridden_by_defaults().filter(|(key, _)| !conf.is_set(key)) {
         tracing::warn!(
             "{key} has no effect in {place}: Ozone's defaults override that file; set it in \
              ozone-site.xml"

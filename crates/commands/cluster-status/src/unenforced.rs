@@ -248,7 +248,7 @@ mod tests {
             conf.set(key, value);
             record(&mut conf, &[daemon]).unwrap()[0].prevents_start
         };
-        assert!(stops("httpfs", "dfs.http.policy", "HTTPS_ONLY"));
+        assert!(stops("httpfs", "dfs.client.https.need-auth", "true"));
         assert!(stops("hdfs", "dfs.namenode.inode.attributes.provider.class", "Ranger"));
         assert!(!stops("om", "dfs.namenode.inode.attributes.provider.class", "Ranger"));
         assert!(!stops("hdfs", "dfs.namenode.fs-limits.max-xattr-size", "1"));

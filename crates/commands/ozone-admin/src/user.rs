@@ -9,7 +9,7 @@ use ozone_cli::failure::Failure;
 use ozone_cli::output::stderr_line;
 use ozone_cli::s3_secret;
 use ozone_client::OzoneClient;
-use s3_identities::{Identities, is_unsupported};
+use s3_identities::{Identities, Removal, is_unsupported};
 use serde_json::{Value, json};
 
 use super::{Service, named_policy};
@@ -139,8 +139,11 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::Remove { user, .. } => {
             let guards = session.block_on(async { Ok(client.guards().await?.guards) })?;
-            let others =
+            let Removal { principals, others } =
                 session.block_on(async { Ok(Identities(&client).remove_user(&user).await?) })?;
+            if !principals.is_empty() {
+                stderr_line!("Also removed {}, the same user", principals.join(", "));
+            }
             if guards.is_some_and(|it| it.administrator == user) {
                 stderr_line!(
                     "Warning: {user} was the cluster's stored administrator; a start with OZONIDE_ACCESS_KEY stores one again"

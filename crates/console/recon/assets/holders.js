@@ -39,7 +39,9 @@ export async function otherGrants(bucket) {
     return [...Object.entries(policies), ...attached].flatMap(([policy, document = ""]) => {
       const [what, href] = [granted(document, bucket), `#/users?${new URLSearchParams({ [kind]: name })}`];
       const link = html("a", { href, class: "node" }, kind === "user" ? name : `${kind} ${name}`);
-      return what ? [html("li", {}, html("span", {}, link, " ", html("span", { class: "muted" }, `${members}${what}, by the policy ${policy}`)))] : [];
+      return what
+        ? [html("li", {}, html("span", {}, link, " ", html("span", { class: "muted" }, `${members}${what}, by the policy ${policy}`)))]
+        : [];
     });
   };
   const members = (/** @type {string} */ group) => users.filter((it) => it.groups.includes(group)).map((it) => it.name);

@@ -153,7 +153,7 @@ async fn apply(client: &OzoneClient, volume: &str, change: Change) -> Result<Val
             return Ok(json!({ "secret": Identities(client).renew_secret(&user).await?.secret }));
         }
         Change::RemoveUser { user } => {
-            let others = Identities(client).remove_user(&user).await?;
+            let others = Identities(client).remove_user(&user).await?.others;
             // The user is already removed, so a visitor who may not list the buckets gets no error.
             let buckets =
                 Identities(client).buckets_naming(volume, &user).await.unwrap_or_default();

@@ -64,6 +64,10 @@ impl HttpFs {
             ports.check_audience()?;
         }
         let address = ports.plain_address().or(ports.secure_address());
+        anyhow::ensure!(
+            address.is_some() || !conf.boolean("ozonide.httpfs.http.enabled", true)?,
+            "no port is enabled: HTTPS is required, but ssl-server.xml has no keystore"
+        );
         let heartbeats = address.map(|address| Heartbeats::start(&om, Kind::HttpFs, address));
         Ok(Self {
             server: HttpServer::serve_router(ports, router, LIMITS.of_gateway(conf)?),

@@ -34,6 +34,14 @@ pub fn new_key(user: &str) -> Result<AccessKey, ClientError> {
     Ok(AccessKey { id, secret, user: user.to_owned(), ..AccessKey::default() })
 }
 
+/// The further names of a user who was removed.
+pub struct Removal {
+    /// The principals that were removed with their short name.
+    pub principals: Vec<String>,
+    /// The names that still exist, because only one principal was removed. The first of them has taken over the policies and groups.
+    pub others: Vec<String>,
+}
+
 /// Sends identity requests as the user of the wrapped client. Every method fails if the OM rejects the request or does not respond.
 #[derive(Clone, Copy)]
 pub struct Identities<'a>(pub &'a OzoneClient);
@@ -287,9 +295,7 @@ impl Identities<'_> {
     }
 
     /// Removes a user with their keys, policies and groups, and locks the name out. A short name stands for all of the user's principals.
-    ///
-    /// If `user` is one principal of several, returns the others. The policies and groups apply to those too, so the first takes them over.
-    pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
+    pub async fn remove_user(self, user: &str) -> Result<Removal, ClientError> {
         let short = |name: &str| self.0.standing_for(name).user().to_owned();
         let others = self.0.all_s3_identities(false).await?.into_iter().map(|it| it.name);
         let others: Vec<_> =
@@ -310,14 +316,14 @@ impl Identities<'_> {
             }
             return match self.remove_with_policies(user).await {
                 Err(error) if error.status() != Some(Status::AccessIdNotFound) => Err(error),
-                _ => Ok(Vec::new()),
+                _ => Ok(Removal { principals: others, others: Vec::new() }),
             };
         }
         if let Some(successor) = others.first() {
             self.copy_policies(user, successor).await?;
         }
         self.remove_with_policies(user).await?;
-        Ok(others)
+        Ok(Removal { principals: Vec::new(), others })
     }
 
     /// Returns a user's record, which is empty if the OM is too old to have one.

@@ -11,4 +11,4 @@ mod mentions;
 pub mod minio;
 pub mod times;
 
-pub use client::{Identities, is_unsupported, new_key};
+pub use client::{Identities, Removal, is_unsupported, new_key};

@@ -52,8 +52,10 @@ pub(super) fn prepare(
     check_tags(&new.tags)?;
     check_unreserved(name)?;
     let user = rights::short_name(caller.rules, name);
+    let (rules, newcomer) = (caller.rules, &Caller { user: &user, principal: name, ..*caller });
+    let reads_all = rules.acls_enforced && rules.read_only_admins.lists(newcomer) == Some(true);
     if !new.inherits
-        && caller.rules.names_admin(&Caller { user: &user, principal: name, ..*caller })
+        && (rules.names_admin(newcomer) || reads_all)
         && identities::user(ns, name)?.is_none()
     {
         let message = format!(
