@@ -108,8 +108,8 @@ describe("with access control", () => {
     assert.deepEqual([await status(ofWatcher, "cluster"), await status(ofWatcher, "users")], [200, 403]);
 
     const open = await local.recon("ozonide.recon.anonymous.enabled=true", "ozone.recon.http-address=127.0.0.1:0");
-    t.after(open.stop);
     assert.equal((await fetch(`${open.url}api/v1/datanodes`)).status, 200);
+    await open.stop();
 
     const closed = await local.recon("ozone.recon.http-address=127.0.0.1:0");
     t.after(closed.stop);

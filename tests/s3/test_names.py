@@ -7,6 +7,7 @@ import urllib.request
 import pytest
 
 from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site
 from tests.s3.errors import assert_denied
 from tests.s3.gateway import ACCESS_CONTROL, S3Cluster, exported, unique
 from tests.s3.guards import ADMIN, ADMINISTRATOR, KEY_FILE, login_of, member, restart
@@ -97,6 +98,29 @@ def test_one_key_file_is_revoked_alone_and_also_at_the_console(cluster: S3Cluste
 
 
 @SECURE
+def test_a_user_who_is_locked_out_gets_no_page_of_the_om(cluster: S3Cluster) -> None:
+    address = read_site(cluster.conf)["ozone.om.http-address"]
+    for words in (("keys", "revoke"), ("admin", "user", "disable"), ("admin", "user", "remove")):
+        bob = Person(cluster)
+        name, value = cluster.ozone(*bob.login, "keys", "header").strip().split(": ")
+        request = urllib.request.Request(f"http://{address}/jmx", headers={name: value})
+        urllib.request.urlopen(request).close()
+        cluster.ozone(*words, bob.name)
+        with pytest.raises(urllib.error.HTTPError, match="403"):
+            urllib.request.urlopen(request)
+
+
+@pytest.mark.s3_cluster(ACCESS_CONTROL | {"ozone.om.multitenancy.enabled": "true"}, "--secure")
+def test_a_removed_user_leaves_every_tenant(cluster: S3Cluster) -> None:
+    cluster.ozone("tenant", "create", "shop")
+    cluster.ozone("tenant", "user", "assign", "bob", "-t", "shop")
+    cluster.ozone("tenant", "user", "assign-admin", "shop$bob", "-t", "shop")
+    for verb in ("remove", "add"):
+        cluster.ozone("admin", "user", verb, "bob")
+    assert "bob" not in cluster.ozone("tenant", "user", "list", "shop")
+
+
+@SECURE
 def test_a_key_file_cannot_be_given_a_later_date(cluster: S3Cluster) -> None:
     bob = Person(cluster)
     cluster.ozone("keys", "revoke", bob.name)
@@ -115,6 +139,13 @@ def test_a_new_user_takes_neither_a_former_users_buckets_nor_an_administrators_n
     cluster.ozone("admin", "user", "add", idle)
     for name in (owner, "root"):
         assert "--inherit" in cluster.attempt("admin", "user", "add", name).stderr
+
+
+@pytest.mark.s3_cluster(ACCESS_CONTROL)
+def test_user_add_names_the_buckets_that_an_unknown_name_already_owns(cluster: S3Cluster) -> None:
+    name = unique("eve")
+    cluster.ozone("sh", "bucket", "create", "--user", name, f"/s3v/{name}")
+    assert f"already belong to {name}: {name}" in cluster.attempt("admin", "user", "add", name).stderr
 
 
 def test_a_new_cluster_with_an_administrator_is_a_single_account(team: S3Cluster) -> None:

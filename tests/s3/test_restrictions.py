@@ -55,6 +55,52 @@ def test_a_mode_restricts_in_a_new_bucket_on_every_interface(cluster: S3Cluster)
     assert "drwx------\talice\t" in cluster.ozone("sh", "bucket", "permissions", "list", root)
 
 
+@pytest.fixture
+def private(cluster: S3Cluster) -> str:
+    """A bucket's path, with the file `shared/private/file` that only alice may reach, and her file `plain`, which has no mode."""
+    root = f"/s3v/{unique('modes')}"
+    cluster.ozone("sh", "bucket", "create", "--layout", "FILE_SYSTEM_OPTIMIZED", root)
+    for words in (
+        ("-mkdir", "-p", f"{root}/shared/private"),
+        *(("-put", "/etc/hosts", f"{root}/{name}") for name in ("shared/private/file", "plain")),
+        ("-chmod", "700", f"{root}/shared/private"),
+    ):
+        cluster.ozone("fs", *words, HADOOP_USER_NAME="alice")
+    return root
+
+
+def test_a_private_file_stays_private_in_a_trash_that_another_user_has_created(cluster: S3Cluster, private: str) -> None:
+    cluster.ozone("fs", "-mkdir", "-p", f"{private}/.Trash/alice", HADOOP_USER_NAME="bob")
+    cluster.ozone("-D", "fs.trash.interval=60", "fs", "-rm", f"{private}/shared/private/file", HADOOP_USER_NAME="alice")
+    deleted = f"{private}/.Trash/alice/Current/shared/private/file"
+    assert [webhdfs(cluster, user, "GET", deleted, "OPEN") for user in ("alice", "bob")] == [200, 403]
+
+
+def test_a_rename_does_not_make_a_private_directory_a_trash(cluster: S3Cluster, private: str) -> None:
+    for name in (".Trash", "user"):
+        assert cluster.attempt("fs", "-mv", f"{private}/shared", f"{private}/{name}", HADOOP_USER_NAME="bob").returncode
+        assert webhdfs(cluster, "bob", "PUT", f"{private}/shared", f"RENAME&destination={private}/{name}") == 403
+    cluster.ozone("fs", "-mv", f"{private}/shared", f"{private}/other", HADOOP_USER_NAME="bob")
+
+
+def test_only_its_owner_gives_a_file_its_first_mode(cluster: S3Cluster, private: str) -> None:
+    for path in (private, f"{private}/plain"):
+        assert webhdfs(cluster, "bob", "PUT", path, "SETPERMISSION&permission=700") == 403
+    assert webhdfs(cluster, "alice", "PUT", f"{private}/plain", "SETPERMISSION&permission=600") == 200
+
+
+@pytest.mark.s3_cluster({}, "--secure")
+def test_an_acl_does_not_let_a_user_become_the_owner_who_passes_modes(cluster: S3Cluster) -> None:
+    bob, volume = login_of(cluster, "bob"), f"/{unique('vol')}"
+    cluster.ozone("fs", "-mkdir", "-p", f"{volume}/tree")
+    paths = {"volume": volume, "bucket": f"{volume}/tree"}
+    for kind, path in paths.items():
+        cluster.ozone("sh", kind, "addacl", "-a", "user:bob:a", path)
+        assert "would pass the modes" in cluster.attempt(*bob, "sh", kind, "update", "--user", "bob", path).stderr
+    cluster.ozone("sh", "bucket", "update", "--user", "bob", paths["bucket"])
+    cluster.ozone(*bob, "sh", "bucket", "update", "--user", "alice", paths["bucket"])
+
+
 def test_a_chmod_that_cannot_restrict_fails(cluster: S3Cluster) -> None:
     root = f"/s3v/{unique('legacy')}"
     cluster.ozone("sh", "bucket", "create", "--layout", "LEGACY", root)

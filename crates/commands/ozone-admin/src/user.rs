@@ -130,7 +130,8 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             warn_if_unverified(session, &address)?;
             let secret = session
                 .block_on(async { Ok(Identities(&client).add_user(&user, inherit).await?) })?;
-            s3_secret::show(session, &secret, export)
+            s3_secret::show(session, &secret, export)?;
+            if inherit { Ok(()) } else { warn_of_buckets(session, &client, &user, "already") }
         }
         UserCommand::Renew { user, export, .. } => {
             let secret =
@@ -156,25 +157,34 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
                 );
                 return Ok(());
             }
-            let volume = session.conf.string("ozone.s3g.volume.name", "s3v")?;
-            // The user has been removed, so the command succeeds even if the caller may not list the buckets.
-            let (owned, buckets) = session.block_on(async {
-                let owned = Identities(&client).buckets_of(&volume, &user).await;
-                let naming = Identities(&client).buckets_naming(&volume, &user).await;
-                Ok((owned.unwrap_or_default(), naming.unwrap_or_default()))
-            })?;
-            if !owned.is_empty() {
-                stderr_line!("Warning: these buckets still belong to {user}: {}", owned.join(", "));
-            }
-            if !buckets.is_empty() {
-                stderr_line!(
-                    "Warning: the policies of these buckets still name {user}: {}",
-                    buckets.join(", ")
-                );
-            }
-            Ok(())
+            warn_of_buckets(session, &client, &user, "still")
         }
     }
+}
+
+fn warn_of_buckets(
+    session: &Session,
+    client: &OzoneClient,
+    user: &str,
+    adverb: &str,
+) -> Result<(), Failure> {
+    let volume = session.conf.string("ozone.s3g.volume.name", "s3v")?;
+    // The user has been changed, so the command succeeds even if the caller may not list the buckets.
+    let (owned, buckets) = session.block_on(async {
+        let owned = Identities(client).buckets_of(&volume, user).await;
+        let naming = Identities(client).buckets_naming(&volume, user).await;
+        Ok((owned.unwrap_or_default(), naming.unwrap_or_default()))
+    })?;
+    if !owned.is_empty() {
+        stderr_line!("Warning: these buckets {adverb} belong to {user}: {}", owned.join(", "));
+    }
+    if !buckets.is_empty() {
+        stderr_line!(
+            "Warning: the policies of these buckets {adverb} name {user}: {}",
+            buckets.join(", ")
+        );
+    }
+    Ok(())
 }
 
 fn warn_if_unverified(session: &Session, address: &ozone_client::OmAddress) -> Result<(), Failure> {

@@ -39,7 +39,7 @@ pub struct Guard {
     restricts_instrumentation: bool,
 }
 
-/// Recognizes the users who are no administrators, whatever the settings list.
+/// Recognizes the users who are locked out, whatever the settings list.
 struct Exclusion(Box<dyn Fn(&Visitor) -> bool + Send + Sync>);
 
 impl std::fmt::Debug for Exclusion {
@@ -120,14 +120,14 @@ impl Guard {
         })
     }
 
-    /// Denies the administrators' endpoints to these users, even if the settings list them. Only the first call has an effect.
+    /// Denies all pages to these users, even if the settings list them as administrators. Only the first call has an effect.
     pub fn exclude(&self, is_excluded: impl Fn(&Visitor) -> bool + Send + Sync + 'static) {
         self.exclusion.get_or_init(|| Exclusion(Box::new(is_excluded)));
     }
 
-    async fn is_admin(&self, visitor: &Visitor) -> bool {
+    async fn admits(&self, visitor: &Visitor, path: &str) -> bool {
         !self.exclusion.get().is_some_and(|Exclusion(is_excluded)| is_excluded(visitor))
-            && self.admins.is_admin(&visitor.name).await
+            && (!self.is_for_admins(path) || self.admins.is_admin(&visitor.name).await)
     }
 
     pub(crate) fn reload_admins(&self, conf: &Configuration) {
@@ -261,8 +261,8 @@ pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: 
             Ok(identified) => identified,
             Err(rejection) => return *rejection,
         };
-    let is_for_admins = guard.is_for_admins(request.uri().path());
-    if is_for_admins && !guard.is_admin(&visitor).await {
+    let uri = request.uri().clone();
+    if !guard.admits(&visitor, uri.path()).await {
         let text = format!("User {} is unauthorized to access this page.\n", visitor.name);
         return (StatusCode::FORBIDDEN, text).into_response();
     }

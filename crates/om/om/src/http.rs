@@ -53,9 +53,8 @@ pub(crate) fn serve(
     };
     let settings = service.settings.http_server.clone();
     if let Some(guard) = &settings.guard {
-        // A checkpoint has the secrets of all users, with which a disabled one could act as another.
         let rules = service.settings.rules.clone();
-        guard.exclude(move |visitor| rules.is_disabled(&visitor.name, &visitor.principal));
+        guard.exclude(move |it| rules.is_locked_out(&it.name, &it.principal, it.key_issued_ms));
     }
     HttpServer::serve_with_open(
         ports,

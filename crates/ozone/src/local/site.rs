@@ -74,6 +74,7 @@ pub fn prepare(
             ("ozone.scm.client.bind.host", host.clone()),
             ("ozone.scm.block.client.bind.host", host.clone()),
             ("ozone.scm.datanode.bind.host", host.clone()),
+            ("ozone.scm.security.service.bind.host", host.clone()),
             ("ozone.scm.http-bind-host", host.clone()),
         ];
         if plan.scms.now > 1 {

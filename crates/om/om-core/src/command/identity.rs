@@ -172,6 +172,11 @@ pub(super) fn apply(change: &Change, ns: &mut Namespace<'_>) -> Result<(), Failu
         }
         Action::DeleteUser(name) => {
             users::delete(&name, creates_user && !revoked_name.is_empty(), ns)?;
+            if !revoked_name.is_empty() {
+                [&name, &revoked_name]
+                    .iter()
+                    .try_for_each(|it| super::tenant::leave_all(ns, it))?;
+            }
             let removed = Revocation { is_removed: true, time: now };
             Ok(identities::edit_revocation(ns, &revoked_name, |row| *row = removed)?)
         }

@@ -15,6 +15,7 @@ use crate::namespace::Namespace;
 use crate::rows::tables;
 use crate::rules::tenants;
 
+pub(super) use access_id::leave_all;
 pub(super) use list::read;
 
 /// Prepares a tenant write. Some of these log entries have two bodies, so each handler gets the

@@ -16,6 +16,7 @@ use crate::command::file::list;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Layout, Leaf};
+use crate::rows::names::HOMES;
 pub use crate::rows::names::TRASH;
 use crate::rows::{attributes, tables};
 
@@ -27,7 +28,6 @@ const KEYS_PER_REQUEST_MAX: usize = 1_000;
 const PAGE_ROWS: u64 = 1_000;
 /// The most names tried for a new checkpoint if its name is taken.
 const NAMES_MAX: u32 = 1_000;
-const HOMES: &str = "user";
 
 /// The trash of a user in a bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]

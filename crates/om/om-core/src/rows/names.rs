@@ -190,12 +190,36 @@ pub(crate) fn trash_user(name: &str) -> Option<&str> {
     name.strip_prefix(TRASH)?.strip_prefix('/')?.split('/').next().filter(|it| !it.is_empty())
 }
 
+/// The directory of HDFS's home directories, each of which can have a [`TRASH`].
+pub(crate) const HOMES: &str = "user";
+
+/// Whether a rename can bring entries into a trash, from which the emptier deletes them. That includes a new name above a trash.
+pub(crate) fn moves_into_trash(from: &str, to: &str) -> bool {
+    let in_home = |name: &str| {
+        let mut parts = name.split('/');
+        (parts.next() == Some(HOMES)).then(|| parts.nth(1).map(|it| it == TRASH))
+    };
+    let is_in_trash = trash_user(from).is_some() || in_home(from) == Some(Some(true));
+    !is_in_trash
+        && (to.split('/').next() == Some(TRASH) || in_home(to).is_some_and(|it| it != Some(false)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn volume(name: &str) -> String {
         check_volume(name, true).unwrap_err().message.unwrap()
+    }
+
+    #[test]
+    fn a_rename_to_a_name_in_or_above_a_trash_is_a_move_into_it() {
+        for to in [".Trash", ".Trash/a/Current/d", "user", "user/a", "user/a/.Trash/Current"] {
+            assert!(moves_into_trash("d", to), "{to}");
+            assert!(!moves_into_trash(".Trash/a/Current", to), "{to}");
+            assert!(!moves_into_trash("user/a/.Trash/Current", to), "{to}");
+        }
+        assert!(["users", "user/a/d", "d/.Trash"].iter().all(|to| !moves_into_trash("e", to)));
     }
 
     #[test]

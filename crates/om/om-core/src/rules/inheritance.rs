@@ -2,6 +2,8 @@
 
 pub(crate) mod level_5;
 
+use std::sync::Arc;
+
 use hdds_proto::hdds::KeyValue;
 use om_proto::inode::{Creation, Permission, Umask, property};
 use om_proto::{KeyInfo, OmRequest};
@@ -9,10 +11,10 @@ use om_proto::{KeyInfo, OmRequest};
 use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::inodes::Inode;
+use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::permissions::Permissions;
-use crate::rows::{attributes, tables};
+use crate::rows::{attributes, names, tables};
 use crate::rules::key_table::COPYING;
 use crate::rules::permissions::{self, Derivation};
 use crate::rules::transaction::Transaction;
@@ -134,6 +136,46 @@ pub(crate) fn inherit(
         };
         let permission = model(&parent, bucket).of_child(owner, creation, entry != NewEntry::File);
         attributes::set(metadata, property::PERMISSION, Some(permission));
+    }
+    Ok(())
+}
+
+/// The user whose trash must become private for a rename, because it replaces directories with a mode. In a bucket that enforces modes, every
+/// trash is created private.
+pub(crate) fn trash_to_close<'a>(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    from: &str,
+    to: &'a str,
+) -> Result<Option<&'a str>, Failure> {
+    let user = names::trash_user(to).filter(|user| names::trash_user(from) != Some(user));
+    if user.is_none()
+        || attributes::is_enforced(&bucket.info)
+        || !ns.has_level(FeatureLevel::REVOCATIONS)
+    {
+        return Ok(None);
+    }
+    let source = InodePath::resolve(ns, bucket, from)?;
+    Ok(user.filter(|_| source.ancestors().iter().skip(1).any(|it| it.permission().is_some())))
+}
+
+/// Gives a trash to its user, with mode 700, whoever has created it.
+pub(crate) fn close_trash(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    user: &str,
+) -> Result<(), Failure> {
+    let path = InodePath::resolve(ns, bucket, &format!("{}/{user}", names::TRASH))?;
+    if let Some(mut trash) = path.leaf().filter(|it| it.is_directory()).cloned() {
+        let parent = Permission { group: model(&trash, bucket).group, ..Permission::default() };
+        let permission =
+            parent.of_child(user, Creation { mode: 0o700, ..Creation::default() }, true);
+        attributes::set(trash.metadata_mut(), property::PERMISSION, Some(permission));
+        if let Inode::Directory(it) = &mut trash {
+            Arc::make_mut(it).owner_name = Some(user.to_owned());
+        }
+        permissions::declare(ns, Permissions::MODE | Permissions::OWNER);
+        trash.put(ns, bucket);
     }
     Ok(())
 }

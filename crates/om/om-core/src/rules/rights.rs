@@ -139,6 +139,7 @@ pub fn check(
         needs.splice(..0, ranger::of_bucket_properties(request));
     }
     needs.iter().try_for_each(|need| gate.pass(need))?;
+    gate.check_new_owner(request)?;
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
 }
 

@@ -173,6 +173,14 @@ impl Rules {
         self.stored_users.ask(|tables| self.is_disabled_in(tables, user, principal))
     }
 
+    /// Whether a user is disabled, or their credential of the time `issued` is revoked.
+    pub fn is_locked_out(&self, user: &str, principal: &str, issued: Option<u64>) -> bool {
+        self.stored_users.ask(|tables| {
+            self.is_disabled_in(tables, user, principal)
+                || issued.is_some_and(|issued| tables.disabled_users.is_revoked(user, issued))
+        })
+    }
+
     pub(crate) fn is_disabled_in(&self, tables: &TableCache, user: &str, principal: &str) -> bool {
         let disabled = &tables.disabled_users;
         disabled.any(user, |name| name == user || short_name(self, name) == user)

@@ -143,6 +143,11 @@ fn find(name: &str, ns: &Namespace<'_>, rules: &Rules) -> Result<Option<&'static
     identities::visit(ns, &BUCKET, "/", |_, bucket| {
         found = found.or_else(|| user.grant_in(&bucket))
     })?;
+    identities::visit(ns, &tables::TENANT_ACCESS_ID, "", |_, member| {
+        if user.is(member.user_principal()) {
+            found = Some("is a user of a tenant");
+        }
+    })?;
     identities::visit(ns, &IDENTITY, ROLE, |_, record| {
         if let Some(Kind::Role(role)) = record.kind
             && user.is_in_trust_policy(&role.trust_policy)

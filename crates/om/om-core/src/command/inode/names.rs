@@ -20,10 +20,13 @@ impl Call<'_> {
         rename: &Rename,
     ) -> Result<Vec<InodePath>, Failure> {
         let (from, mut to) = (self.resolve(name)?, self.resolve_new(&rename.to)?);
-        if rename.is_to_trash { self.may.delete(&from) } else { self.may.unlink(&from) }?;
+        self.may.unlink(&from)?;
         if !rename.is_exact {
             to = to.into_target_of(name, self.ns, self.bucket)?;
             self.may.traverse(&to)?;
+        }
+        if rename.is_to_trash || names::moves_into_trash(&from.name, &to.name) {
+            self.may.delete(&from)?;
         }
         self.may.link(&to)?;
         let Some(source) = from.leaf() else {
@@ -117,7 +120,7 @@ impl Edit<'_, '_, '_> {
         }
         if to.leaf().is_some() {
             self.delete(to)?;
-        } else if let Some(parent) = to.parent()
+        } else if let Some(parent) = to.parent().filter(|_| names::trash_user(&to.name).is_none())
             && let Some(file) = take_closed_file(&mut from)
         {
             return self.move_file(file, &from, parent, names::leaf(&to.name));

@@ -10,7 +10,7 @@ use crate::namespace::{At, Namespace, status};
 use crate::rows::{names, tables};
 use crate::rules::key_table::{move_entry, move_key};
 use crate::rules::snapshots::checkpoints;
-use crate::rules::{lease, versions};
+use crate::rules::{inheritance, lease, versions};
 
 impl Write for RenameKeyRequest {
     fn prepare(
@@ -155,7 +155,9 @@ fn in_tree(
     };
     let old_parent = parent_of(ns, bucket, from)?;
     checkpoints::note_rename(ns, bucket, &source.info, &bucket.row_of(&source.info))?;
-    move_node(ns, bucket, source, parent, old_parent, &name, args, at)
+    let trash = inheritance::trash_to_close(ns, bucket, from, to)?;
+    move_node(ns, bucket, source, parent, old_parent, &name, args, at)?;
+    trash.map_or(Ok(()), |user| inheritance::close_trash(ns, bucket, user))
 }
 
 /// Rejects a move into a directory that has an entry of the source's name.

@@ -117,12 +117,23 @@ pub(super) fn prepare_revoke(
 pub(super) fn revoke(request: &OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
     let id = body(request.tenant_revoke_user_access_id_request.as_ref(), REVOKE)?.access_id();
     let member = existing(tx.ns, id)?;
-    change_ids(tx.ns, member.user_principal(), |ids| ids.retain(|other| other != id))?;
-    tx.ns.remove(&tables::TENANT_ACCESS_ID, id.as_bytes().to_vec());
-    tx.ns.remove(&tables::S3_SECRET, id.as_bytes().to_vec());
-    identities::remove_user(tx.ns, id)?;
-    tx.ns.remove(&tables::USER_POLICY, id.as_bytes().to_vec());
+    remove(tx.ns, member.user_principal(), id)?;
     tx.reply.tenant_revoke_user_access_id_response = Some(Box::default());
+    Ok(())
+}
+
+/// Takes a user out of all tenants, with their secrets and roles there.
+pub(crate) fn leave_all(ns: &mut Namespace<'_>, user: &str) -> Result<(), Failure> {
+    let ids = ns.get(&tables::TENANT_USER, user.as_bytes())?.unwrap_or_default().access_ids;
+    ids.iter().try_for_each(|id| remove(ns, user, id))
+}
+
+fn remove(ns: &mut Namespace<'_>, user: &str, id: &str) -> Result<(), Failure> {
+    change_ids(ns, user, |ids| ids.retain(|other| other != id))?;
+    ns.remove(&tables::TENANT_ACCESS_ID, id.as_bytes().to_vec());
+    ns.remove(&tables::S3_SECRET, id.as_bytes().to_vec());
+    identities::remove_user(ns, id)?;
+    ns.remove(&tables::USER_POLICY, id.as_bytes().to_vec());
     Ok(())
 }
 

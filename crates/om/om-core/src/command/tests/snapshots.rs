@@ -303,7 +303,8 @@ fn policies_and_links_hold_inside_a_snapshot() {
     set_user_policy(om, "bob", statement("Deny", "ListBucket", "buck", ""));
     assert!(!may_diff());
     set_user_policy(om, "bob", statement("Allow", "GetObject", "buck/open", ""));
-    assert!(!may_diff(), "a policy that lets him see the bucket does not let him see its names");
+    om.edit(|ns| ns.put_bucket(&BucketInfo { acls: vec![bob_may(1)], ..om.bucket() }));
+    assert!(!may_diff(), "neither READ nor a policy that shows the bucket shows its names");
 }
 
 #[test]

@@ -64,6 +64,11 @@ impl DisabledUsers {
         self.revocations.read().get(user).copied()
     }
 
+    /// Whether a key file or token that was issued to this short name at this time is revoked.
+    pub(crate) fn is_revoked(&self, user: &str, issued: u64) -> bool {
+        self.revocation(user).is_some_and(|revocation| issued <= revocation.time)
+    }
+
     /// Whether the user of this short name was removed, and has not been created again.
     pub(crate) fn is_removed(&self, user: &str) -> bool {
         self.revocation(user).is_some_and(|revocation| revocation.is_removed)

@@ -132,6 +132,33 @@ impl<'a> Gate<'a> {
             || self.checks_acls && self.owns_volume(&bucket.info.volume_name)?)
     }
 
+    /// The owner of a volume or bucket passes all its modes, so only a caller who passes them already may name a new one, whatever ACLs grant.
+    pub(super) fn check_new_owner(&self, request: &om_proto::OmRequest) -> Result<(), Failure> {
+        let volume =
+            request.set_volume_property_request.as_ref().filter(|it| it.owner_name.is_some());
+        let bucket =
+            request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref());
+        let buckets = match (volume, bucket.filter(|it| it.owner_name.is_some())) {
+            _ if !self.checks_acls => return Ok(()),
+            (Some(it), _) => {
+                let rows =
+                    self.ns.rows_with_prefix(&tables::BUCKET, &format!("/{}/", it.volume_name))?;
+                rows.into_iter().map(|(_, it)| (it.volume_name, it.bucket_name)).collect()
+            }
+            (_, Some(it)) => vec![(it.volume_name.clone(), it.bucket_name.clone())],
+            _ => return Ok(()),
+        };
+        for (volume, name) in buckets {
+            let bucket = self.ns.bucket(&volume, &name)?;
+            if self.rules.checks_modes(&bucket) && !self.is_superuser(&bucket)? {
+                return super::denied(format!(
+                    "A new owner would pass the modes in /{volume}/{name}, so only the present owner or an administrator may name one"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// `None` if the lookup of the caller's groups failed.
     pub(super) fn membership(&self, group: &str) -> Option<bool> {
         match self.caller.groups.try_include(self.caller.user, group) {

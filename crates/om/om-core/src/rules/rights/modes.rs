@@ -17,7 +17,7 @@ use crate::namespace::history::View;
 use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row, uploads};
-use crate::rows::names::trash_user;
+use crate::rows::names::{moves_into_trash, trash_user};
 use crate::rows::{attributes, tables};
 use crate::rules::lease;
 
@@ -200,9 +200,7 @@ impl<'a> ModeCheck<'a> {
 
     pub fn owner(&self, path: &InodePath) -> Result<(), Failure> {
         self.status(path)?;
-        let without_acls = path
-            .leaf()
-            .filter(|_| self.is_enforced() && self.gate.is_some_and(|it| !it.checks_acls));
+        let without_acls = path.leaf().filter(|_| self.gate.is_some_and(|it| !it.checks_acls));
         let owner = path
             .leaf()
             .and_then(Inode::permission)
@@ -354,7 +352,7 @@ impl<'a> ModeCheck<'a> {
         )?;
         if let Some(source) = need.moved_from {
             path = path.into_target_of(source, self.ns, self.bucket)?;
-            if trash_user(&path.name).is_some() && trash_user(source).is_none() {
+            if moves_into_trash(source, &path.name) {
                 self.delete(&InodePath::resolve(
                     self.ns,
                     self.bucket,
@@ -373,6 +371,7 @@ impl<'a> ModeCheck<'a> {
         self.traverse(&path)?;
         self.continues_own(&path, writer, need.upload)?;
         let (exists, is_file) = (path.leaf().is_some(), path.file().is_some());
+        let has_mode = path.leaf().is_some_and(|it| it.permission().is_some());
         match (need.right, need.purpose) {
             (_, Purpose::Locking) => return Ok(false),
             (Right::List, _) | (_, Purpose::Listing { .. }) => self.list(&path),
@@ -381,7 +380,10 @@ impl<'a> ModeCheck<'a> {
             (_, Purpose::MakingDirectory) if exists => self.status(&path),
             (_, Purpose::Renaming) => self.unlink(&path),
             (Right::Delete, _) => self.delete(&path),
-            (Right::WriteAcl, Purpose::Plain) => self.owner(&path),
+            (Right::WriteAcl, Purpose::Plain) if has_mode || self.is_enforced() => {
+                self.owner(&path)
+            }
+            (Right::WriteAcl, Purpose::Plain) => self.status(&path),
             (Right::Create, _) if need.moved_from.is_some() => self.link(&path),
             (Right::Write | Right::WriteAcl, _) if exists => self.leaf(&path, Access::WRITE),
             _ => self.link(&path).and_then(|()| self.leaf(&path, Access::WRITE)),

@@ -32,7 +32,7 @@ pub fn short_name(rules: &Rules, name: &str) -> String {
 /// Rejects a caller who is disabled or removed, or whose key file or delegation token is revoked.
 pub(crate) fn check_admitted(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
     let (user, revocation) = (caller.user, ns.cache().disabled_users.revocation(caller.user));
-    let is_revoked = |issued| revocation.is_some_and(|revocation| issued <= revocation.time);
+    let is_revoked = |issued| ns.cache().disabled_users.is_revoked(user, issued);
     let message = if revocation.is_some_and(|revocation| revocation.is_removed) {
         format!("The user {user} was removed")
     } else if caller.rules.is_disabled_in(ns.cache(), user, caller.principal) {
