@@ -53,6 +53,7 @@ class ClusterService(http.server.HTTPServer):
 
     def start_recon(self, number: int, settings: list[str]) -> str:
         cluster, running = self.started[number], re.compile(r"console is running.*?(http:[\d./:]+/)")
+        (cluster.root / "recon.log").unlink(missing_ok=True)
         recon = cluster.spawn("recon", "--config", str(cluster.data_directory / "conf"), *(f"-D{it}" for it in settings), "recon")
         cluster.wait_for("ozone recon", lambda: running.search(cluster.log("recon")), recon)
         return running.findall(cluster.log("recon"))[0]

@@ -78,7 +78,7 @@ def chart(work: Path) -> dict[str, Container]:
                 | variables(site, {})
             )
             # A pod's name is too long for a machine of the harness, but its principal needs it.
-            named = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', f"{pod}.{name}{domain}"]
+            named = ["unshare", "--uts", "bash", "-c", 'hostname "$0" && exec "$@"', f"{pod}.{name}{domain}"]
             command = named + container.get("command", []) + container.get("args", [])
             found[pod.removeprefix("ozone-")] = Container(named[-1], command, environment, ready(port))
     return found
