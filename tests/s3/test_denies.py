@@ -231,7 +231,8 @@ def header_probes(world: World, row: Row) -> list[Probe]:
     kms, name = {"x-amz-server-side-encryption": "aws:kms"}, row.name.removeprefix("s3:")
     if name == "x-amz-object-ownership":
         bodies = {it: f"<OwnershipControls><Rule><ObjectOwnership>{it}</ObjectOwnership></Rule></OwnershipControls>" for it in row.values}
-        return [Probe(it, with_body("?ownershipControls", body, {name: "ignored"})) for it, body in bodies.items()]
+        ignored = dict(zip(row.values, [*row.values[1:], row.values[0]], strict=True))
+        return [Probe(it, with_body("?ownershipControls", body, {name: ignored[it]})) for it, body in bodies.items()]
     # Each entry has the value, unless the row lists the values; the rest of the request; and optionally the rest of the header's name.
     value, request, *suffix = {
         "acl": ("", put()),

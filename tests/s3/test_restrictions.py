@@ -74,6 +74,8 @@ def test_a_private_file_stays_private_in_a_trash_that_another_user_has_created(c
     cluster.ozone("-D", "fs.trash.interval=60", "fs", "-rm", f"{private}/shared/private/file", HADOOP_USER_NAME="alice")
     deleted = f"{private}/.Trash/alice/Current/shared/private/file"
     assert [webhdfs(cluster, user, "GET", deleted, "OPEN") for user in ("alice", "bob")] == [200, 403]
+    for name in ("bob", "bob/Current"):
+        assert webhdfs(cluster, "bob", "PUT", f"{private}/.Trash/alice", f"RENAME&destination={private}/.Trash/{name}") == 403
 
 
 def test_a_rename_does_not_make_a_private_directory_a_trash(cluster: S3Cluster, private: str) -> None:

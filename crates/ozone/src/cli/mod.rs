@@ -147,7 +147,9 @@ impl Command {
 /// The exit code to leave with.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     let arguments = spellings::normalized(arguments.into_iter().collect());
-    let cli = Cli::try_parse_from(&arguments).map_err(|error| usage_error(&error, &arguments))?;
+    let mut cli =
+        Cli::try_parse_from(&arguments).map_err(|error| usage_error(&error, &arguments))?;
+    cli.global.set = spellings::all_settings(&arguments, &cli.global.set);
     if cli.command.lacks_subcommand() {
         return Err(usage_error(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments));
     }
@@ -335,6 +337,14 @@ fn deepest(arguments: &[OsString]) -> clap::Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_before_and_behind_a_subcommand_add_up() {
+        for line in ["-D a=1 fs -Db=2 -D a=3 -ls /", "-Da=1 sh --set=b=2 volume list --set a=3"] {
+            let words = ["ozone"].into_iter().chain(line.split(' ')).map(OsString::from);
+            assert_eq!(parse(words).unwrap().global.set, ["a=1", "b=2", "a=3"], "{line}");
+        }
+    }
 
     fn line(text: &str) -> String {
         let arguments = spellings::normalized(text.split(' ').map(OsString::from).collect());

@@ -51,6 +51,24 @@ pub(super) fn normalized(mut arguments: Vec<OsString>) -> Vec<OsString> {
     [with_plain_flags(arguments), foreign].concat()
 }
 
+/// The values of `-D` at all levels of a command line. Clap keeps only the `innermost`, those behind the last subcommand that has any.
+pub(super) fn all_settings(arguments: &[OsString], innermost: &[String]) -> Vec<String> {
+    let mut words = arguments.iter().filter_map(|word| word.to_str());
+    let mut found = Vec::new();
+    while let Some(word) = words.next() {
+        let value = match word {
+            "-D" | "--set" => words.next(),
+            _ => ["-D=", "-D", "--set="].iter().find_map(|name| word.strip_prefix(name)),
+        };
+        found.extend(value.map(str::to_owned));
+    }
+    // What follows the innermost values is not an option, such as a name behind `--`.
+    match (1..=found.len()).rfind(|end| found[..*end].ends_with(innermost)) {
+        Some(end) if !innermost.is_empty() => found[..end].to_vec(),
+        _ => innermost.to_vec(),
+    }
+}
+
 fn with_plain_flags(arguments: Vec<OsString>) -> Vec<OsString> {
     // Most command lines need no tree of commands for this.
     if arguments.iter().all(|word| switch(word).is_none()) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, FixedOffset, SecondsFormat, Utc};
+use chrono::{DateTime, SecondsFormat, Utc};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Uri};
 use s3_authz::OBJECT_ACL;
@@ -101,9 +101,7 @@ pub fn context_of(
     set_request_tags(&mut context, tags_of(tags.as_deref()).unwrap_or_default());
     if headers.keys().any(|name| name.as_str().starts_with(lock::HEADERS)) {
         let header = |name: &str| headers.get(format!("{}{name}", lock::HEADERS))?.to_str().ok();
-        let until =
-            header("retain-until-date").and_then(|date| DateTime::parse_from_rfc3339(date).ok());
-        set_lock(&mut context, header("mode"), until, header("legal-hold"));
+        set_lock(&mut context, header("mode"), header("retain-until-date"), header("legal-hold"));
     }
     context
 }
@@ -114,21 +112,14 @@ fn replace(context: &mut Context, key: String, value: Option<String>) {
 }
 
 /// Replaces the condition keys of the lock that a request sets. Each has AWS's name, and that of its header.
-fn set_lock(
-    context: &mut Context,
-    mode: Option<&str>,
-    until: Option<DateTime<FixedOffset>>,
-    hold: Option<&str>,
-) {
+fn set_lock(context: &mut Context, mode: Option<&str>, until: Option<&str>, hold: Option<&str>) {
     const DAY_SECONDS: u64 = 24 * 3600;
-    let seconds =
-        until.map(|until| u64::try_from((until.to_utc() - Utc::now()).num_seconds()).unwrap_or(0));
+    let seconds = until
+        .and_then(|it| DateTime::parse_from_rfc3339(it).ok())
+        .map(|until| u64::try_from((until.to_utc() - Utc::now()).num_seconds()).unwrap_or(0));
     let days = seconds.map(|seconds| seconds.div_ceil(DAY_SECONDS).to_string());
     replace(context, "s3:object-lock-remaining-retention-days".to_owned(), days);
-    let until = until.map(|until| until.to_utc().to_rfc3339_opts(SecondsFormat::Millis, true));
-    for (name, value) in
-        [("mode", mode), ("retain-until-date", until.as_deref()), ("legal-hold", hold)]
-    {
+    for (name, value) in [("mode", mode), ("retain-until-date", until), ("legal-hold", hold)] {
         for prefix in ["s3:", "s3:x-amz-"] {
             replace(context, format!("{prefix}object-lock-{name}"), value.map(str::to_owned));
         }
@@ -193,7 +184,8 @@ pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> 
         let mode = retention.and_then(|it| Some(it.mode.as_ref()?.as_str()));
         let until =
             retention.and_then(|it| crate::service::date(it.retain_until_date.as_ref()?).ok());
-        set_lock(&mut context, mode, until, None);
+        let until = until.map(|it| it.to_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true));
+        set_lock(&mut context, mode, until.as_deref(), None);
     }
     if let Some(put) = input.downcast_ref::<s3s::dto::PutObjectLegalHoldInput>() {
         let status = put.legal_hold.as_ref().and_then(|it| Some(it.status.as_ref()?.as_str()));

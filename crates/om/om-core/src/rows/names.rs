@@ -195,13 +195,12 @@ pub(crate) const HOMES: &str = "user";
 
 /// Whether a rename can bring entries into a trash, from which the emptier deletes them. That includes a new name above a trash.
 pub(crate) fn moves_into_trash(from: &str, to: &str) -> bool {
-    let in_home = |name: &str| {
-        let mut parts = name.split('/');
-        (parts.next() == Some(HOMES)).then(|| parts.nth(1).map(|it| it == TRASH))
+    let depth = match to.split('/').take(3).collect::<Vec<_>>()[..] {
+        [TRASH, ..] => 2,
+        [HOMES] | [HOMES, _] | [HOMES, _, TRASH] => 3,
+        _ => return false,
     };
-    let is_in_trash = trash_user(from).is_some() || in_home(from) == Some(Some(true));
-    !is_in_trash
-        && (to.split('/').next() == Some(TRASH) || in_home(to).is_some_and(|it| it != Some(false)))
+    !from.split('/').take(depth).eq(to.split('/').take(depth))
 }
 
 #[cfg(test)]
@@ -215,9 +214,12 @@ mod tests {
     #[test]
     fn a_rename_to_a_name_in_or_above_a_trash_is_a_move_into_it() {
         for to in [".Trash", ".Trash/a/Current/d", "user", "user/a", "user/a/.Trash/Current"] {
-            assert!(moves_into_trash("d", to), "{to}");
-            assert!(!moves_into_trash(".Trash/a/Current", to), "{to}");
-            assert!(!moves_into_trash("user/a/.Trash/Current", to), "{to}");
+            for from in ["d", ".Trash/b", ".Trash/b/Current", "user/b/.Trash/Current"] {
+                assert!(moves_into_trash(from, to), "{from} to {to}");
+            }
+        }
+        for trash in [".Trash/a", "user/a/.Trash"] {
+            assert!(!moves_into_trash(&format!("{trash}/Current"), &format!("{trash}/27")));
         }
         assert!(["users", "user/a/d", "d/.Trash"].iter().all(|to| !moves_into_trash("e", to)));
     }

@@ -152,6 +152,8 @@ pub(crate) fn trash_to_close<'a>(
     if user.is_none()
         || attributes::is_enforced(&bucket.info)
         || !ns.has_level(FeatureLevel::REVOCATIONS)
+        // A directory that becomes the trash keeps its owner.
+        || InodePath::resolve(ns, bucket, to)?.inodes.len() <= 2
     {
         return Ok(None);
     }
