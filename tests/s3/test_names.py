@@ -110,6 +110,15 @@ def test_a_user_who_is_locked_out_gets_no_page_of_the_om(cluster: S3Cluster) -> 
             urllib.request.urlopen(request)
 
 
+@pytest.mark.s3_cluster(ACCESS_CONTROL | {"ozone.s3g.secret.http.enabled": "true"}, "--secure")
+def test_a_revoked_key_file_gets_no_secret_from_a_gateway(cluster: S3Cluster) -> None:
+    bob = Person(cluster)
+    name, value = cluster.ozone(*bob.login, "keys", "header").strip().split(": ")
+    cluster.ozone("keys", "revoke", bob.name)
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(urllib.request.Request(f"{cluster.web_admin}/secret", headers={name: value}, method="PUT"))
+
+
 @pytest.mark.s3_cluster(ACCESS_CONTROL | {"ozone.om.multitenancy.enabled": "true"}, "--secure")
 def test_a_removed_user_leaves_every_tenant(cluster: S3Cluster) -> None:
     cluster.ozone("tenant", "create", "shop")

@@ -29,13 +29,13 @@ impl OzoneClient {
         self.query_guards(Query::default()).await
     }
 
-    /// For a proxy: checks that its user's key file, which was issued at this time, is not revoked.
+    /// For a proxy of `holder`, or an S3 administrator: checks that the holder's key file, which was issued at this time, is not revoked.
     ///
     /// # Errors
     /// `PERMISSION_DENIED` if it is, or see [`ClientError`].
-    pub async fn check_key_file(&self, issued_ms: u64) -> Result<(), ClientError> {
+    pub async fn check_key_file(&self, holder: &str, issued_ms: u64) -> Result<(), ClientError> {
         let mut query = Query::default();
-        query.key_issued = Some(issued_ms);
+        (query.key_holder, query.key_issued) = (Some(holder.to_owned()), Some(issued_ms));
         self.query_guards(query).await.map(drop)
     }
 

@@ -87,7 +87,10 @@ impl Manager {
     /// Rejects a visitor whose key file is revoked. The Ozone Manager sees only the console's own login.
     pub async fn check_key_file(&self, user: &ozone_http::Visitor) -> Result<(), Failure> {
         let Some(issued) = user.key_issued_ms else { return Ok(()) };
-        ask(self.of(&Visitor(Some(user.principal.clone())))?.check_key_file(issued)).await
+        ask(self
+            .of(&Visitor(Some(user.principal.clone())))?
+            .check_key_file(&user.principal, issued))
+        .await
     }
 
     /// Whether an access key of `user` is valid with this secret now.

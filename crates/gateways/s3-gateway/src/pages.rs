@@ -119,6 +119,10 @@ impl Secrets {
             let text = "access denied: the S3 secret endpoint requires Kerberos authentication; set ozone.security.http.kerberos.enabled and ozone.s3g.http.auth.type\n";
             return Err(Box::new((StatusCode::FORBIDDEN, text).into_response()));
         };
+        if let Some(issued) = caller.key_issued_ms {
+            let checked = self.client.check_key_file(&caller.principal, issued).await;
+            checked.map_err(|error| Box::new(error_page(&error)))?;
+        }
         let Some(user) = user else { return Ok(caller.principal) };
         let is_own = user == caller.principal
             || self.names.short(&user).is_ok_and(|name| name == caller.name);

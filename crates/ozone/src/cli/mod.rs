@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn settings_before_and_behind_a_subcommand_add_up() {
-        for line in ["-D a=1 fs -Db=2 -D a=3 -ls /", "-Da=1 sh --set=b=2 volume list --set a=3"] {
+        for line in ["-D a=1 fs -D b=2 -D a=3 -ls /", "-Da=1 sh --set=b=2 volume list --set a=3"] {
             let words = ["ozone"].into_iter().chain(line.split(' ')).map(OsString::from);
             assert_eq!(parse(words).unwrap().global.set, ["a=1", "b=2", "a=3"], "{line}");
         }

@@ -53,7 +53,12 @@ impl Server {
         let user = match (&self.users.tokens, visitor) {
             (_, Some(visitor)) => {
                 if let Some(issued) = visitor.key_issued_ms {
-                    self.users.namespace(&visitor.name).fs.client().check_key_file(issued).await?;
+                    self.users
+                        .namespace(&visitor.name)
+                        .fs
+                        .client()
+                        .check_key_file(&visitor.principal, issued)
+                        .await?;
                 }
                 visitor.name
             }

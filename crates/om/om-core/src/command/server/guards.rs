@@ -69,7 +69,11 @@ pub(crate) fn apply(change: &Change, ns: &mut Namespace<'_>) -> Result<(), Failu
 pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Response, Failure> {
     let (guards, mut response) = (ns.guards()?, Response::default());
     if let Some(issued) = query.key_issued {
-        users::check_admitted(ns, &Caller { issued: Some(issued), ..*caller })?;
+        let holder = query.key_holder.as_deref().filter(|_| caller.rules.is_s3_admin(caller));
+        let name = holder.map(|it| users::short_name(caller.rules, it));
+        let (user, principal) =
+            name.as_deref().zip(holder).unwrap_or((caller.user, caller.principal));
+        users::check_admitted(ns, &Caller { user, principal, issued: Some(issued), ..*caller })?;
     }
     let buckets = format!("/{}/", caller.rules.s3_volume);
     response.level = ns.agreed.level.number();
