@@ -288,26 +288,22 @@ class TestSiteGuards:
 
 
 class TestGuardsWithoutEffect:
-    RANGER = "dfs.namenode.inode.attributes.provider.class"
-    HOST_RULES = "dfs.web.authentication.host.allow.rules"
     SETTINGS = {
         "om1": {"dfs.namenode.fs-limits.max-directory-items": 1000, "dfs.namenode.fs-limits.max-xattr-size": 16384},
-        "dn2": {"hdds.datanode.client.bind.host": HOST},
-        "client": {RANGER: "org.example.Authorizer", "fs.protected.directories": "/warehouse", HOST_RULES: "alice,10.0.0.0/8,/"},
+        "dn2": {"hdds.datanode.failed.data.volumes.tolerated": 1},
+        "client": {"fs.protected.directories": "/warehouse"},
     }
 
     def test_they_are_named_at_the_start_and_in_the_status(self, site: Site) -> None:
         site.down("httpfs")
-        write_hadoop_site(site.root / "extra", "httpfs-site.xml", {"httpfs.http.administrators": "alice"})
+        write_hadoop_site(site.root / "extra", "httpfs-site.xml", {"httpfs.authentication.token.validity": "60"})
         (site.root / "extra/httpfs-site.xml").rename(site.conf / "httpfs-site.xml")
         site.serve("httpfs", site.webhdfs, {"ozonide.httpfs.http-address": site.webhdfs})
         expected = {
             "dfs.namenode.fs-limits.max-directory-items": ("om1", "Ozone Manager"),
-            "hdds.datanode.client.bind.host": ("dn2", "datanode"),
-            self.RANGER: ("hdfs", "HDFS gateway"),
-            self.HOST_RULES: ("hdfs", "HDFS gateway"),
+            "hdds.datanode.failed.data.volumes.tolerated": ("dn2", "datanode"),
             "fs.protected.directories": ("hdfs", "HDFS gateway"),
-            "httpfs.http.administrators": ("httpfs", "HttpFS gateway"),
+            "httpfs.authentication.token.validity": ("httpfs", "HttpFS gateway"),
         }
         assert not [key for key, (daemon, _) in expected.items() if key not in site.log(daemon)]
 

@@ -36,7 +36,7 @@ class Trial:
             login = urllib.request.Request(f"{self.console}console/session", headers=dict([self.cluster.ozone("keys", "header").strip().split(": ")]))
             login.method = "POST"
         else:
-            key = exported(self.cluster.ozone("admin", "user", "add", getpass.getuser(), "-e"))
+            key = exported(self.cluster.ozone("admin", "user", "add", "--inherit", getpass.getuser(), "-e"))
             body = json.dumps({"accessKey": key["AccessKeyId"], "secret": key["SecretAccessKey"]}).encode()
             login = urllib.request.Request(f"{self.console}console/s3/session", body, method="PUT")
         with urllib.request.urlopen(login) as response:
