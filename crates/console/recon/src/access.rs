@@ -266,7 +266,7 @@ fn for_administrators(user: &str) -> Failure {
     Failure(StatusCode::FORBIDDEN, message)
 }
 
-/// The middleware in front of all calls of a cluster without security. It stops DNS rebinding, and strangers unless they can log in.
+/// The middleware in front of all calls of a cluster without security. It stops DNS rebinding, and untrusted clients unless they can log in.
 pub async fn check_host(
     State(access): State<Arc<Access>>,
     request: Request,
