@@ -122,7 +122,7 @@ impl Console {
             .layer(map_response(reply::protect))
             .fallback_service(
                 daemon(conf, &host, budget)
-                    .router(&http, Router::new())
+                    .router(&http, ozone_http::Pages::default())
                     .layer(from_fn_with_state(access, access::check_instrumentation)),
             );
         let ports = Ports::open(&http).await.context("failed to open the port of the console")?;

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use chrono::{DateTime, SecondsFormat};
-use ozone_http::PageClient;
-use ozone_http::axum::Router;
 use ozone_http::diagnosis::{Finding, Kind};
+use ozone_http::{PageClient, Pages};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -196,7 +195,7 @@ impl ClusterClock {
     }
 
     /// As [`crate::routes`], for a daemon that others use as a [`Peer::Relay`].
-    pub fn relaying_routes(&self) -> Router {
+    pub fn relaying_routes(&self) -> Pages {
         let clock = self.clone();
         poll::relaying_routes(move || clock.clone().current_samples())
     }

@@ -10,8 +10,8 @@ use futures_util::future::{FutureExt, join_all};
 use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
 use hyper_util::client::legacy::connect::HttpInfo;
-use ozone_http::PageClient;
-use ozone_http::axum::{Router, routing::get};
+use ozone_http::axum::routing::get;
+use ozone_http::{Callers, PageClient, Pages};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{self, Offset};
@@ -49,13 +49,13 @@ struct Page {
 }
 
 /// Returns the route that shows this machine's clock.
-pub fn routes() -> Router {
+pub fn routes() -> Pages {
     relaying_routes(|| std::future::ready(Vec::new()))
 }
 
 pub(crate) fn relaying_routes<Samples: Future<Output = Vec<Sample>> + Send + 'static>(
     samples: impl Fn() -> Samples + Clone + Send + Sync + 'static,
-) -> Router {
+) -> Pages {
     let own_machine = machine::id();
     let respond = move |samples: Vec<Sample>| {
         let uptime_ms = machine::uptime_ms();
@@ -77,7 +77,7 @@ pub(crate) fn relaying_routes<Samples: Future<Output = Vec<Sample>> + Send + 'st
         (headers, serde_json::to_string(&page).unwrap_or_default())
     };
     let handler = move || samples().map(respond);
-    Router::new().route(PATH, get(handler))
+    Pages::one(PATH, Callers::Anonymous, get(handler))
 }
 
 struct Response {

@@ -1,6 +1,5 @@
 //! `/conf` (`HddsConfServlet`): settings in use, and by tag.
 
-use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
 use http::{HeaderMap, StatusCode, header};
@@ -10,14 +9,14 @@ use serde_json::{Map, Value, json};
 use crate::page::{escape, typed};
 use crate::query::Query;
 use crate::redact::Redactor;
-use crate::{Daemon, HttpSettings};
+use crate::{Callers, Daemon, HttpSettings, Pages};
 
 const XML: &str = "application/xml;charset=utf-8";
 const JSON: &str = "application/json;charset=utf-8";
 const TEXT: &str = "text/plain;charset=utf-8";
 const XML_HEAD: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\" standalone=\"no\"?>";
 
-pub fn routes(daemon: &Daemon, http: &HttpSettings) -> Router {
+pub fn routes(daemon: &Daemon, http: &HttpSettings) -> Pages {
     let (started, reconfigured) = (daemon.conf.clone(), http.reconfigured.clone());
     let page = move |query: Query, headers: HeaderMap| {
         let conf = reconfigured.read().clone().unwrap_or_else(|| started.clone());
@@ -35,7 +34,7 @@ pub fn routes(daemon: &Daemon, http: &HttpSettings) -> Router {
             }
         }
     };
-    Router::new().route("/conf", get(page))
+    Pages::one("/conf", Callers::Operators, get(page))
 }
 
 fn wants_json(headers: &HeaderMap) -> bool {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::Router;
 use axum::routing::get;
 use http::StatusCode;
 use ozone_db::digest::{self, Digests, evaluate};
@@ -18,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::client::NotShown;
 use crate::suspension::Suspension;
-use crate::{PageClient, rivals};
+use crate::{Callers, PageClient, Pages, rivals};
 
 const PATH: &str = "/digests";
 /// The interval between comparisons. Each costs one small request per member.
@@ -69,12 +68,12 @@ pub fn identify_program() {
 }
 
 /// Returns the `/digests` route, which serves this member's checksums.
-pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router {
+pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Pages {
     let page = move || {
         let kind = [("content-type", "application/json; charset=utf8")];
         std::future::ready((kind, own().to_text()))
     };
-    Router::new().route(PATH, get(page))
+    Pages::one(PATH, Callers::Users, get(page))
 }
 
 /// Returns the names of the members that serve no digests, because they run Java Ozone or are down.

@@ -14,19 +14,15 @@ use hadoop_groups::Administrators;
 use http::{Extensions, HeaderMap, HeaderValue, StatusCode, Uri, header};
 use ozone_config::Configuration;
 
-use crate::OverTls;
 use crate::settings::AuthKeys;
+use crate::{Callers, OverTls};
 
 /// The name of Hadoop's authentication cookie.
 const COOKIE: &str = "hadoop.auth";
 /// The lifetime of the authentication cookie, in milliseconds: 10 hours.
 const COOKIE_MS: u64 = 36_000_000;
-/// The endpoints restricted to administrators, because they change state or expose the whole
-/// database.
-const FOR_ADMINS: [&str; 3] = ["/logLevel", "/dbCheckpoint", "/v2/dbCheckpoint"];
-/// The endpoints restricted to administrators if [`INSTRUMENTATION_FOR_ADMINS`] is set.
-const INSTRUMENTATION: [&str; 3] = ["/conf", "/jmx", "/stacks"];
 const INSTRUMENTATION_FOR_ADMINS: &str = "hadoop.security.instrumentation.requires.admin";
+const CONSOLE_PRINCIPAL: &str = "ozone.recon.kerberos.principal";
 
 /// Authenticates HTTP requests by Kerberos or shared key, and restricts admin endpoints.
 #[derive(Debug)]
@@ -36,7 +32,10 @@ pub struct Guard {
     signer: CookieSigner,
     admins: Administrators,
     exclusion: OnceLock<Exclusion>,
-    restricts_instrumentation: bool,
+    /// The short name with which the console reads the beans.
+    console: Option<String>,
+    /// The value of [`INSTRUMENTATION_FOR_ADMINS`], if it is set.
+    restricts_instrumentation: Option<bool>,
 }
 
 /// Recognizes the users who are locked out, whatever the settings list.
@@ -109,13 +108,19 @@ impl Guard {
             None => String::new(),
         };
         let admins = Administrators::read(conf, &own)?;
+        let console = ServicePrincipal::exact(conf, CONSOLE_PRINCIPAL)?.and_then(|console| {
+            names.short(&console.on(host).unwrap_or_else(|_| console.to_string())).ok()
+        });
         let restricts_instrumentation = conf.boolean(INSTRUMENTATION_FOR_ADMINS, false)?;
+        let restricts_instrumentation =
+            conf.is_set(INSTRUMENTATION_FOR_ADMINS).then_some(restricts_instrumentation);
         Ok(Self {
             proofs,
             names,
             signer,
             admins,
             exclusion: OnceLock::new(),
+            console,
             restricts_instrumentation,
         })
     }
@@ -125,9 +130,23 @@ impl Guard {
         self.exclusion.get_or_init(|| Exclusion(Box::new(is_excluded)));
     }
 
-    async fn admits(&self, visitor: &Visitor, path: &str) -> bool {
-        !self.exclusion.get().is_some_and(|Exclusion(is_excluded)| is_excluded(visitor))
-            && (!self.is_for_admins(path) || self.admins.is_admin(&visitor.name).await)
+    async fn admits(&self, visitor: &Visitor, callers: Callers) -> bool {
+        let exclusion = self.exclusion.get();
+        if exclusion.is_some_and(|Exclusion(is_excluded)| is_excluded(visitor)) {
+            return false;
+        }
+        match (callers, self.restricts_instrumentation) {
+            (Callers::Administrators, _) | (Callers::Operators, Some(true)) => {
+                self.admins.is_admin(&visitor.name).await
+            }
+            (Callers::Operators, None) if exclusion.is_none() => {
+                self.console.as_ref() == Some(&visitor.name)
+                    || self.admins.is_read_only_admin(&visitor.name).await
+            }
+            (Callers::Anonymous | Callers::Scrapers | Callers::Users | Callers::Operators, _) => {
+                true
+            }
+        }
     }
 
     pub(crate) fn reload_admins(&self, conf: &Configuration) {
@@ -227,11 +246,6 @@ impl Guard {
         let visitor = Visitor { name, principal, expires_ms: None, key_issued_ms: Some(issued) };
         Ok((visitor, HeaderMap::new()))
     }
-
-    fn is_for_admins(&self, path: &str) -> bool {
-        FOR_ADMINS.contains(&path)
-            || self.restricts_instrumentation && INSTRUMENTATION.contains(&path)
-    }
 }
 
 /// Rejects the settings with which Java Ozone would restrict pages that are open here. `kind` is the daemon's `….auth.type`.
@@ -253,16 +267,18 @@ fn check_open(conf: &Configuration, kind: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Middleware that authenticates each request and admits only administrators to the admin
-/// endpoints.
-pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
+/// Middleware that authenticates each request, and admits only these callers.
+pub async fn check(
+    State((guard, callers)): State<(Arc<Guard>, Callers)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let (visitor, response_headers) =
         match guard.identify(request.uri(), request.headers(), request.extensions()) {
             Ok(identified) => identified,
             Err(rejection) => return *rejection,
         };
-    let uri = request.uri().clone();
-    if !guard.admits(&visitor, uri.path()).await {
+    if !guard.admits(&visitor, callers).await {
         let text = format!("User {} is unauthorized to access this page.\n", visitor.name);
         return (StatusCode::FORBIDDEN, text).into_response();
     }
@@ -312,15 +328,36 @@ mod tests {
         }
     }
 
-    #[test]
-    fn instrumentation_can_be_restricted_to_administrators() {
+    #[tokio::test]
+    async fn a_daemon_that_knows_no_lock_outs_shows_its_instrumentation_only_to_operators() {
         let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../golden/kerberos/om.keytab");
-        for is_restricted in [false, true] {
-            let conf = conf(&[(INSTRUMENTATION_FOR_ADMINS, &is_restricted.to_string())]);
+        for (setting, knows_lock_outs, expected) in [
+            (None, false, &["admin", "auditor", "recon"][..]),
+            (None, true, &["admin", "auditor", "recon", "ann"]),
+            (Some("true"), true, &["admin"]),
+            (Some("false"), false, &["admin", "auditor", "recon", "ann", "left"]),
+        ] {
+            let mut conf = conf(&[
+                ("ozone.administrators", "admin"),
+                ("ozone.readonly.administrators", "auditor"),
+                ("hadoop.security.auth_to_local", "RULE:[2:$1]"),
+                (CONSOLE_PRINCIPAL, "recon/_HOST@OZONE.TEST"),
+            ]);
+            if let Some(value) = setting {
+                conf.set(INSTRUMENTATION_FOR_ADMINS, value);
+            }
             let acceptor = Acceptor::open("om/127.0.0.1@OZONE.TEST", keytab.as_ref()).unwrap();
             let guard = Guard::new(&conf, Proofs::Tickets(acceptor), "unset", "h").unwrap();
-            let found = ["/", "/jmx", "/conf", "/logLevel"].map(|path| guard.is_for_admins(path));
-            assert_eq!(found, [false, is_restricted, is_restricted, true]);
+            if knows_lock_outs {
+                guard.exclude(|visitor| visitor.name == "left");
+            }
+            for user in ["admin", "auditor", "recon", "ann", "left"] {
+                let (name, principal) = (user.to_owned(), user.to_owned());
+                let visitor = Visitor { name, principal, expires_ms: None, key_issued_ms: None };
+                let is_admitted = guard.admits(&visitor, Callers::Operators).await;
+                assert_eq!(is_admitted, expected.contains(&user), "{user} with {setting:?}");
+                assert_eq!(guard.admits(&visitor, Callers::Administrators).await, user == "admin");
+            }
         }
     }
 }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::routing::get;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
@@ -13,8 +12,8 @@ use ozone_daemon::directories;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::PageClient;
 use crate::page::typed;
+use crate::{Callers, PageClient, Pages};
 
 const READY: &str = "/health/ready";
 /// The route at which SCM asks a datanode for an early heartbeat. It needs no authentication, so that SCM gives no credential away.
@@ -154,7 +153,7 @@ impl Readiness {
     }
 }
 
-pub(crate) fn routes(probe: Probe) -> Router {
+pub(crate) fn routes(probe: Probe) -> Pages {
     let live = async || typed(StatusCode::OK, JSON, "{\"live\":true}\n");
     let ready = move || {
         let readiness = probe();
@@ -168,5 +167,9 @@ pub(crate) fn routes(probe: Probe) -> Router {
             typed(status, JSON, serde_json::to_string(&readiness).unwrap_or_default() + "\n")
         }
     };
-    Router::new().route("/health/live", get(live)).route(READY, get(ready))
+    Pages::one("/health/live", Callers::Anonymous, get(live)).merge(Pages::one(
+        READY,
+        Callers::Anonymous,
+        get(ready),
+    ))
 }

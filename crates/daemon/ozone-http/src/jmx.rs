@@ -1,6 +1,5 @@
 //! `/jmx` (`JMXJsonServlet`): metrics and state as beans.
 
-use axum::Router;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -9,11 +8,11 @@ use serde_json::{Map, Value, json};
 
 use crate::page::typed;
 use crate::query::Query;
-use crate::{Bean, Daemon};
+use crate::{Bean, Callers, Daemon, Pages};
 
 const KIND: &str = "application/json; charset=utf8";
 
-pub fn routes(daemon: &Daemon) -> Router {
+pub fn routes(daemon: &Daemon) -> Pages {
     let daemon = daemon.clone();
     let page = move |query: Query| {
         let daemon = daemon.clone();
@@ -25,7 +24,7 @@ pub fn routes(daemon: &Daemon) -> Router {
             reply(status, &value)
         }
     };
-    Router::new().route("/jmx", get(page))
+    Pages::one("/jmx", Callers::Operators, get(page))
 }
 
 /// The beans whose names match, as `/jmx?qry=` shows them.

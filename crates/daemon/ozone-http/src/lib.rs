@@ -8,7 +8,7 @@
 //! ```
 //! Paths, parameters, headers and shapes are those of Ozone's `BaseHttpServer` and its servlets, so that
 //! dashboards, `ozone daemonlog` and scripts work unchanged. Answers are made off the async runtime where
-//! they read files or databases. Start reading at [`HttpServer`] and [`Daemon`].
+//! they read files or databases. Start reading at [`HttpServer`], [`Daemon`] and [`Pages`].
 
 pub mod checkpoint;
 mod client;
@@ -23,6 +23,7 @@ mod https;
 mod jmx;
 mod log_level;
 mod page;
+mod pages;
 mod prom;
 mod query;
 mod redact;
@@ -47,6 +48,7 @@ pub use https::{Https, Policy};
 use ozone_config::Configuration;
 use ozone_metrics::Registry;
 pub use ozone_transport::Audience;
+pub use pages::{Callers, Pages};
 pub use server::{HttpServer, Limits, OverTls, Ports, Remote};
 pub use settings::{AuthKeys, BindAddress, HttpKeys, HttpSettings};
 
@@ -85,30 +87,18 @@ impl Daemon {
         jmx::query(self, pattern)
     }
 
-    /// Every common route and those of `own`.
-    pub fn router(self, settings: &HttpSettings, own: Router) -> Router {
-        let metrics = prom::routes(&self, settings);
-        let pages = page::routes(&self)
+    /// The common pages and `own`, each behind the check of its callers.
+    pub fn router(self, settings: &HttpSettings, own: Pages) -> Router {
+        page::routes(&self)
+            .merge(prom::routes(&self, settings))
             .merge(conf::routes(&self, settings))
             .merge(jmx::routes(&self))
             .merge(log_level::routes())
             .merge(stacks::routes())
+            .merge(health::routes(self.readiness))
             .merge(own)
-            .fallback(page::not_found)
-            .method_not_allowed_fallback(page::wrong_method);
-        let guarded = |pages: Router| match &settings.guard {
-            Some(guard) => {
-                pages.layer(axum::middleware::from_fn_with_state(guard.clone(), guard::check))
-            }
-            None => strangers::reject(pages),
-        };
-        // With a Prometheus bearer token, `/prom` needs no other authentication.
-        let pages = match (&settings.guard, &settings.prometheus_token) {
-            (Some(_), None) => guarded(pages.merge(metrics)),
-            _ => guarded(pages).merge(metrics),
-        };
-        let pages = settings.reject_other_sites(pages).merge(health::routes(self.readiness));
-        pages.layer(axum::middleware::map_response(page::common_headers))
+            .into_router(settings)
+            .layer(axum::middleware::map_response(page::common_headers))
     }
 }
 

@@ -1,7 +1,6 @@
 //! `/logLevel` (`LogLevel.Servlet`): what `ozone daemonlog` reads and changes. That tool prints the lines
 //! with the marker, without their tags.
 
-use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
 use http::{HeaderMap, StatusCode};
@@ -10,13 +9,14 @@ use ozone_daemon::logging::{self, loggers};
 use crate::cross_site;
 use crate::page::{escape, typed};
 use crate::query::Query;
+use crate::{Callers, Pages};
 
 /// Begins the lines that tools read.
 const MARKER: &str = "<!-- OUTPUT -->";
 /// The value of "Log Class", where a Java server reports its logger class.
 const LOG_CLASS: &str = "tracing";
 
-pub fn routes() -> Router {
+pub fn routes() -> Pages {
     let page = |headers: HeaderMap, query: Query| async move {
         let log = query.get("log").filter(|log| !log.is_empty());
         let level = query.get("level").filter(|level| !level.is_empty());
@@ -27,7 +27,7 @@ pub fn routes() -> Router {
         }
         respond(log, level)
     };
-    Router::new().route("/logLevel", get(page))
+    Pages::one("/logLevel", Callers::Administrators, get(page))
 }
 
 fn respond(log: Option<&str>, level: Option<&str>) -> Response {

@@ -1,12 +1,11 @@
 //! The index page, error pages and the headers common to all responses.
 
-use axum::Router;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use serde_json::Value;
 
-use crate::Daemon;
+use crate::{Callers, Daemon, Pages};
 
 /// The pages that `/` names.
 const PAGES: [(&str, &str); 6] = [
@@ -18,13 +17,17 @@ const PAGES: [(&str, &str); 6] = [
     ("/stacks", "thread dump"),
 ];
 
-pub fn routes(daemon: &Daemon) -> Router {
+pub fn routes(daemon: &Daemon) -> Pages {
     let daemon = daemon.clone();
     let front = move || {
         let daemon = daemon.clone();
         async move { Html(front_page(&daemon)) }
     };
-    Router::new().route("/", get(front.clone())).route("/index.html", get(front))
+    Pages::one("/", Callers::Users, get(front.clone())).merge(Pages::one(
+        "/index.html",
+        Callers::Users,
+        get(front),
+    ))
 }
 
 fn front_page(daemon: &Daemon) -> String {

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
 use http::{HeaderMap, StatusCode, header};
 use subtle::ConstantTimeEq;
 
 use crate::page::typed;
-use crate::{Daemon, HttpSettings};
+use crate::{Callers, Daemon, HttpSettings, Pages};
 
 const KIND: &str = "text/plain;charset=utf-8";
 
-pub fn routes(daemon: &Daemon, settings: &HttpSettings) -> Router {
+pub fn routes(daemon: &Daemon, settings: &HttpSettings) -> Pages {
     if !settings.prometheus {
-        return Router::new();
+        return Pages::default();
     }
     let registry = Arc::clone(&daemon.registry);
     let token: Option<Arc<str>> = settings.prometheus_token.as_deref().map(Into::into);
@@ -33,7 +32,7 @@ pub fn routes(daemon: &Daemon, settings: &HttpSettings) -> Router {
             answer(text.await)
         }
     };
-    Router::new().route("/prom", get(page))
+    Pages::one("/prom", Callers::Scrapers, get(page))
 }
 
 /// The page, or what went wrong while it was made.

@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use axum::routing::get;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::PageClient;
 use crate::digests::Other;
 use crate::suspension::Suspension;
+use crate::{Callers, PageClient, Pages};
 
 const PATH: &str = "/leadership";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -61,12 +60,12 @@ impl Leader {
 }
 
 /// Returns the route that describes this member's leadership.
-pub fn page(own: impl Fn() -> Option<Leader> + Clone + Send + Sync + 'static) -> Router {
+pub fn page(own: impl Fn() -> Option<Leader> + Clone + Send + Sync + 'static) -> Pages {
     let page = move || {
         let kind = [("content-type", "application/json; charset=utf8")];
         std::future::ready((kind, serde_json::to_string(&own()).unwrap_or_default()))
     };
-    Router::new().route(PATH, get(page))
+    Pages::one(PATH, Callers::Users, get(page))
 }
 
 /// Watches for a rival while this member leads, and returns once it has suspended this member.

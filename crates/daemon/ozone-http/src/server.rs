@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::https::Https;
 use crate::strangers::Stranger;
-use crate::{Daemon, HttpSettings};
+use crate::{Daemon, HttpSettings, Pages};
 
 /// Pause after a failed accept (out of file descriptors, mostly).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -144,26 +144,15 @@ impl HttpServer {
     pub async fn start(
         settings: &HttpSettings,
         daemon: Daemon,
-        own: Router,
+        own: Pages,
     ) -> anyhow::Result<Self> {
         let ports = Ports::open(settings).await?;
         Ok(Self::serve(ports, settings, daemon, own))
     }
 
     /// Serves ports that are open already.
-    pub fn serve(ports: Ports, settings: &HttpSettings, daemon: Daemon, own: Router) -> Self {
-        Self::serve_with_open(ports, settings, daemon, own, Router::new())
-    }
-
-    /// As [`Self::serve`], with `open` routes that need no authentication, like the probes.
-    pub fn serve_with_open(
-        ports: Ports,
-        settings: &HttpSettings,
-        daemon: Daemon,
-        own: Router,
-        open: Router,
-    ) -> Self {
-        Self::serve_router(ports, daemon.router(settings, own).merge(open), FOR_OPERATORS)
+    pub fn serve(ports: Ports, settings: &HttpSettings, daemon: Daemon, own: Pages) -> Self {
+        Self::serve_router(ports, daemon.router(settings, own), FOR_OPERATORS)
     }
 
     /// Serves only `router`, without the common operator endpoints. It must authenticate or reject a [`Stranger`].

@@ -4,22 +4,22 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use axum::Router;
 use axum::routing::get;
 use http::StatusCode;
 use tokio::runtime::Handle;
 
 use crate::page::typed;
+use crate::{Callers, Pages};
 
 const KIND: &str = "text/plain;charset=utf-8";
 
-pub fn routes() -> Router {
+pub fn routes() -> Pages {
     let page = || async {
         let runtime = runtime();
         let threads = tokio::task::spawn_blocking(threads).await.unwrap_or_default();
         typed(StatusCode::OK, KIND, format!("{threads}{runtime}"))
     };
-    Router::new().route("/stacks", get(page))
+    Pages::one("/stacks", Callers::Operators, get(page))
 }
 
 fn runtime() -> String {

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use ozone_transport::{Audience, resolver};
 
-use crate::{HttpSettings, Remote};
+use crate::{HttpSettings, Pages, Remote};
 
 /// A request extension that marks a client which is neither on this machine nor in `ozonide.trusted.networks`.
 #[derive(Clone, Copy, Debug)]
@@ -37,17 +37,18 @@ pub fn reject(routes: Router) -> Router {
 type Hosts = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
 impl HttpSettings {
-    /// In a secure cluster whose pages have no guard, makes `routes` admit only the machines that `hosts` names. It is for checkpoints, which
+    /// In a secure cluster whose pages have no guard, makes `pages` admit only the machines that `hosts` names. It is for checkpoints, which
     /// have secrets that the users in the trusted networks must not get.
     pub fn only_from(
         &self,
         hosts: impl Fn() -> Vec<String> + Send + Sync + 'static,
-        routes: Router,
-    ) -> Router {
+        pages: Pages,
+    ) -> Pages {
         if !self.is_secure || self.guard.is_some() {
-            return routes;
+            return pages;
         }
-        routes.route_layer(from_fn_with_state(Arc::new(hosts) as Hosts, check_host))
+        let check = from_fn_with_state(Arc::new(hosts) as Hosts, check_host);
+        pages.map(|page| page.route_layer(check.clone()))
     }
 }
 

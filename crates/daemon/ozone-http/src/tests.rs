@@ -37,7 +37,7 @@ fn settings(conf: &Configuration) -> HttpSettings {
 
 fn router(set: &[(&str, &str)]) -> Router {
     let (daemon, settings) = daemon(set);
-    daemon.router(&settings, Router::new())
+    daemon.router(&settings, crate::Pages::default())
 }
 
 fn daemon(set: &[(&str, &str)]) -> (Daemon, HttpSettings) {
@@ -256,7 +256,7 @@ async fn a_member_counts_as_ours_until_another_program_answers_in_its_place() {
     let (client, ours) =
         (PageClient::read(&Configuration::default(), None).unwrap(), OzonideMembers::default());
     for (page, is_ours) in
-        [(digests::page(|| digests_of(b"right")), true), (axum::Router::new(), false)]
+        [(digests::page(|| digests_of(b"right")), true), (crate::Pages::default(), false)]
     {
         let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
         let ports = Ports::open(&settings).await.unwrap();
@@ -279,7 +279,7 @@ async fn a_difference_suspends_only_if_the_third_member_is_known_to_differ_too()
     };
     for (third, page, serves) in [
         ("agrees", digests::page(|| digests_of(b"own")), true),
-        ("runs Java Ozone", axum::Router::new(), true),
+        ("runs Java Ozone", crate::Pages::default(), true),
         ("runs another release", digests::page(other_release), true),
         ("differs from both", digests::page(|| digests_of(b"third")), false),
     ] {
@@ -310,7 +310,7 @@ async fn a_rival_suspends_a_leader_until_it_is_restarted() {
         (alone(), "leads", rivals::page(alone), true),
         (None, "leads", rivals::page(alone), false),
         (alone(), "does not lead", rivals::page(|| None), false),
-        (alone(), "runs Java Ozone", axum::Router::new(), false),
+        (alone(), "runs Java Ozone", crate::Pages::default(), false),
         (alone(), "is of another cluster", cluster::only_for("CID-2", rivals::page(alone)), false),
     ] {
         let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
@@ -347,9 +347,13 @@ async fn without_spnego_a_secure_cluster_gives_checkpoints_only_to_the_machines_
     {
         let mut conf = Configuration::default();
         conf.set("ozone.security.enabled", is_secure);
-        let page = Router::new().route("/dbCheckpoint", axum::routing::get(async || "secrets"));
+        let callers = crate::Callers::Administrators;
+        let page =
+            crate::Pages::one("/dbCheckpoint", callers, axum::routing::get(async || "secrets"));
         let guarded = settings(&conf).only_from(|| vec!["192.0.2.1".to_owned()], page);
-        let from_client = guarded.layer(axum::Extension(crate::Remote(client.parse().unwrap())));
+        let from_client = guarded
+            .unchecked(callers)
+            .layer(axum::Extension(crate::Remote(client.parse().unwrap())));
         assert_eq!(get(&from_client, "/dbCheckpoint").await.status(), status, "{client}");
     }
 }

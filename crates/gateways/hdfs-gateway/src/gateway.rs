@@ -130,7 +130,7 @@ impl HdfsGateway {
             tracing::warn!("failed to open the web port; this HDFS gateway has no metrics or health endpoints: {error:#}");
             Ports::default()
         });
-        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
+        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::Pages::default());
 
         let stop = CancellationToken::new();
         if let Some((data, sasl)) = data {

@@ -8,8 +8,7 @@ use anyhow::Context;
 use hadoop_rpc::proxy_user::ProxyUsers;
 use ozone_config::Configuration;
 use ozone_gateway::{Heartbeats, Kind};
-use ozone_http::axum::Router;
-use ozone_http::{HttpServer, Limits, Ports};
+use ozone_http::{HttpServer, Limits, Pages, Ports};
 
 use crate::host::Host;
 use crate::memory::Memory;
@@ -57,7 +56,7 @@ impl HttpFs {
         if security.is_none() {
             files = ozone_http::strangers::reject(files);
         }
-        let router = files.merge(daemon.router(&settings.http, Router::new()));
+        let router = files.merge(daemon.router(&settings.http, Pages::default()));
         let ports =
             Ports::open(&settings.http).await.context("failed to open the port of HttpFS")?;
         if security.is_none() {

@@ -89,7 +89,7 @@ impl NbdServer {
             tracing::warn!("failed to open the web port; this NBD server has no metrics or health endpoints: {error:#}");
             Ports::default()
         });
-        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
+        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::Pages::default());
         let accepting = Arc::clone(&server).accept(listener, settings.connections_max);
         tokio::spawn(server.tasks.stop.clone().run_until_cancelled_owned(accepting));
         Ok(Self { address, server, web, heartbeats })

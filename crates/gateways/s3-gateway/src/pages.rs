@@ -8,11 +8,11 @@ use http::{HeaderMap, StatusCode, header};
 use om_proto::Status;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
+use ozone_http::axum::Extension;
 use ozone_http::axum::extract::{Path, State};
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::put;
-use ozone_http::axum::{Extension, Router};
-use ozone_http::{Administrators, Bean, Daemon, HttpServer, Ports, Visitor};
+use ozone_http::{Administrators, Bean, Callers, Daemon, HttpServer, Pages, Ports, Visitor};
 use s3_identities::{Identities, is_unsupported};
 use serde_json::json;
 
@@ -82,7 +82,7 @@ struct Secrets {
 type Caller = Option<Extension<Visitor>>;
 
 impl Secrets {
-    fn routes(self) -> Router {
+    fn routes(self) -> Pages {
         let own = put(async |State(this): State<Arc<Self>>, caller: Caller, headers: HeaderMap| {
             this.make(caller, None, &headers).await
         })
@@ -102,10 +102,12 @@ impl Secrets {
                 this.revoke(caller, Some(user)).await
             },
         );
-        Router::new()
-            .route("/secret", own)
-            .route("/secret/{user}", of_others)
-            .with_state(Arc::new(self))
+        let this = Arc::new(self);
+        Pages::one("/secret", Callers::Users, own.with_state(this.clone())).merge(Pages::one(
+            "/secret/{user}",
+            Callers::Users,
+            of_others.with_state(this),
+        ))
     }
 
     /// Returns the user whose secret the request is for. Only an S3 administrator may name another

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hdds_security::certificate;
 use multiraft::SilentFollower;
 use ozone_daemon::tasks;
-use ozone_http::axum::Router;
+use ozone_http::Pages;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ratis_proto::common::RaftPeerProto;
 
@@ -13,7 +13,7 @@ use crate::heartbeat::reports;
 use crate::node::Node;
 
 /// Returns the HTTP route of `/health/diagnosis`.
-pub fn routes(node: Arc<Node>) -> Router {
+pub fn routes(node: Arc<Node>) -> Pages {
     diagnosis::routes(move || {
         let node = node.clone();
         async move {

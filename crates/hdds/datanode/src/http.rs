@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use ozone_config::Configuration;
-use ozone_http::axum::{Router, routing::get};
+use ozone_http::axum::routing::get;
 use ozone_http::health::HEARTBEAT_PROMPT_PATH;
-use ozone_http::{Bean, Daemon, HttpServer, Ports};
+use ozone_http::{Bean, Callers, Daemon, HttpServer, Pages, Ports};
 use serde_json::{Value, json};
 
 use crate::node::Node;
@@ -28,9 +28,10 @@ pub fn serve(ports: Ports, node: &Arc<Node>, conf: &Configuration) -> HttpServer
         outbox.report_pipelines_now();
         std::future::ready(())
     });
-    let open = Router::new().route(HEARTBEAT_PROMPT_PATH, prompt).merge(cluster_clock::routes());
-    let own = crate::diagnosis::routes(node.clone());
-    HttpServer::serve_with_open(ports, &node.settings.http, daemon, own, open)
+    let own = Pages::one(HEARTBEAT_PROMPT_PATH, Callers::Anonymous, prompt)
+        .merge(cluster_clock::routes())
+        .merge(crate::diagnosis::routes(node.clone()));
+    HttpServer::serve(ports, &node.settings.http, daemon, own)
 }
 
 /// Builds the JMX bean `HddsDatanodeServiceInfo` (`DNMXBean`), extended with the volumes and the

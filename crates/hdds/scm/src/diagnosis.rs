@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use hdds_security::certificate;
 use hdds_types::{PipelineState, ReplicationConfig, ReplicationFactor};
-use ozone_http::axum::Router;
+use ozone_http::Pages;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::Probe;
 use ozone_transport::Credentials;
@@ -20,7 +20,7 @@ pub fn routes(
     readiness: Probe,
     disks: [PathBuf; 2],
     tls: Option<Credentials>,
-) -> Router {
+) -> Pages {
     let checks = disks.map(Check::Directory);
     diagnosis::routes(move || {
         let (readiness, raft, checks) = (readiness(), about.raft.clone(), checks.to_vec());

@@ -140,12 +140,11 @@ pub async fn start(
         .merge(settings.http.only_from(move || servers.clone(), checkpoint::routes(checkpoints)));
     let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
     let ports = ozone_http::Ports::open(&settings.http).await?.for_peers()?;
-    Ok(HttpServer::serve_with_open(
+    Ok(HttpServer::serve(
         ports,
         &settings.http,
         daemon,
-        routes,
-        settings.clock.relaying_routes(),
+        routes.merge(settings.clock.relaying_routes()),
     ))
 }
 

@@ -10,10 +10,10 @@ use hdds_security::certificate;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
 use ozone_daemon::tasks;
-use ozone_http::axum::{Router, response::IntoResponse, routing::get};
+use ozone_http::axum::{response::IntoResponse, routing::get};
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::{self, Condition, Probe, Readiness};
-use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests, rivals};
+use ozone_http::{Bean, Callers, Daemon, HttpServer, Pages, Ports, checkpoint, digests, rivals};
 use serde_json::{Map, Value, json};
 
 use crate::ha::checkpoint::Checkpoints;
@@ -56,20 +56,15 @@ pub(crate) fn serve(
         let rules = service.settings.rules.clone();
         guard.exclude(move |it| rules.is_locked_out(&it.name, &it.principal, it.key_issued_ms));
     }
-    HttpServer::serve_with_open(
-        ports,
-        &settings,
-        daemon,
-        ozone_http::cluster::only_for(&service.cluster_id, own_routes(service, conf)),
-        cluster_clock::routes(),
-    )
+    let own = ozone_http::cluster::only_for(&service.cluster_id, own_routes(service, conf));
+    HttpServer::serve(ports, &settings, daemon, own.merge(cluster_clock::routes()))
 }
 
 fn disks(service: &Service) -> [PathBuf; 2] {
     [service.settings.directory.clone(), service.settings.ratis_directory.clone()]
 }
 
-fn diagnosis(service: &Service) -> Router {
+fn diagnosis(service: &Service) -> Pages {
     let scms = service.service_list.scm_addresses.iter();
     let scms = scms.map(|scm| Check::Connection(scm.to_string()));
     let checks: Vec<Check> = scms.chain(disks(service).map(Check::Directory)).collect();
@@ -147,7 +142,7 @@ fn readiness(service: &Service) -> Probe {
     })
 }
 
-fn own_routes(service: &Service, conf: &Configuration) -> Router {
+fn own_routes(service: &Service, conf: &Configuration) -> Pages {
     let seen = service.service_list.clone();
     let page = move || {
         let list: Vec<Value> = seen.services().iter().map(as_value).collect();
@@ -156,8 +151,7 @@ fn own_routes(service: &Service, conf: &Configuration) -> Router {
         std::future::ready((kind, text).into_response())
     };
     let (tables, raft) = (service.tables.current.clone(), service.raft.clone());
-    Router::new()
-        .route("/serviceList", get(page))
+    Pages::one("/serviceList", Callers::Users, get(page))
         .merge(checkpoints(service, conf))
         .merge(diagnosis(service))
         .merge(feature_level::probe::routes(service.raft.clone()))
@@ -165,7 +159,7 @@ fn own_routes(service: &Service, conf: &Configuration) -> Router {
         .merge(digests::page(move || tables.get().digests()))
 }
 
-fn checkpoints(service: &Service, conf: &Configuration) -> Router {
+fn checkpoints(service: &Service, conf: &Configuration) -> Pages {
     let (servers, raft) = (server_hosts(conf), service.raft.clone());
     // A member that has joined since the start is not in this configuration.
     let hosts = move || {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, FromRequest, Multipart, Request};
 use axum::response::{IntoResponse, Response};
@@ -20,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::HARD_LINK_FILE;
+use crate::{Callers, Pages};
 
 /// The size limit of the form that lists the files a client already has, in bytes.
 const FORM_BYTES_MAX: usize = 64 << 20;
@@ -71,16 +71,18 @@ struct Wanted {
 }
 
 /// Returns the `/dbCheckpoint` and `/v2/dbCheckpoint` routes.
-pub fn routes<S: Source>(source: S) -> Router {
+pub fn routes<S: Source>(source: S) -> Pages {
     let source = Arc::new(source);
-    let route = |names| {
+    let page = |path, names| {
         let source = source.clone();
-        any(move |request: Request| respond(source.clone(), names, request))
+        let handler = any(move |request: Request| respond(source.clone(), names, request));
+        Pages::one(
+            path,
+            Callers::Administrators,
+            handler.layer(DefaultBodyLimit::max(FORM_BYTES_MAX)),
+        )
     };
-    Router::new()
-        .route("/v2/dbCheckpoint", route(Names::ByPath))
-        .route("/dbCheckpoint", route(Names::Own))
-        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
+    page("/v2/dbCheckpoint", Names::ByPath).merge(page("/dbCheckpoint", Names::Own))
 }
 
 async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> Response {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use axum::Router;
 use axum::routing::get;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 use super::{Check, Diagnosis, Finding, Kind, PATH, time_seconds};
 use crate::health::{Condition, Readiness};
 use crate::page::typed;
+use crate::{Callers, Pages};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -66,7 +66,7 @@ impl Observation {
 }
 
 /// The endpoint. `observe` is also called periodically, until the router is dropped.
-pub fn routes<F>(observe: impl Fn() -> F + Send + Sync + 'static) -> Router
+pub fn routes<F>(observe: impl Fn() -> F + Send + Sync + 'static) -> Pages
 where
     F: Future<Output = Observation> + Send + 'static,
 {
@@ -87,7 +87,7 @@ where
             typed(StatusCode::OK, "application/json", json + "\n")
         }
     };
-    Router::new().route(PATH, get(respond))
+    Pages::one(PATH, Callers::Users, get(respond))
 }
 
 struct Monitor {

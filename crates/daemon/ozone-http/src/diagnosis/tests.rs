@@ -1,4 +1,3 @@
-use axum::Router;
 use axum::body::Body;
 use http::Request;
 use http_body_util::BodyExt;
@@ -7,9 +6,16 @@ use tower::ServiceExt;
 use super::monitor::{CHECK_INTERVAL_MIN, History};
 use super::*;
 
-async fn findings(router: &Router) -> Vec<Finding> {
+async fn findings(router: &crate::Pages) -> Vec<Finding> {
     let request = Request::get(PATH).body(Body::empty()).unwrap();
-    let body = router.clone().oneshot(request).await.unwrap().into_body().collect().await;
+    let body = router
+        .unchecked(crate::Callers::Users)
+        .oneshot(request)
+        .await
+        .unwrap()
+        .into_body()
+        .collect()
+        .await;
     let all = serde_json::from_slice::<Diagnosis>(&body.unwrap().to_bytes()).unwrap().findings;
     // The disk of the machine that runs the tests may really be slow.
     all.into_iter().filter(|it| it.kind != Kind::DiskSlow).collect()

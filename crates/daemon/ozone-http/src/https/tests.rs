@@ -2,7 +2,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use axum::Router;
 use axum::routing::get;
 use ozone_config::{Configuration, Sources};
 use rcgen::{CertificateParams, KeyPair};
@@ -120,7 +119,8 @@ async fn serve(conf: &Configuration) -> anyhow::Result<HttpServer> {
     let (beans, readiness) =
         (Arc::new(Vec::new), crate::health::probe(|| Ok(String::new()).into()));
     let daemon = Daemon { title: "Ozone Manager", conf, registry, beans, readiness };
-    let own = Router::new().route("/hello", get(|| std::future::ready("hello")));
+    let own =
+        crate::Pages::one("/hello", crate::Callers::Users, get(|| std::future::ready("hello")));
     HttpServer::start(&settings, daemon, own).await
 }
 

@@ -11,9 +11,9 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use om_core::FeatureLevel;
 use ozone_daemon::tasks;
-use ozone_http::PageClient;
-use ozone_http::axum::{Router, routing::get};
+use ozone_http::axum::routing::get;
 use ozone_http::health::Readiness;
+use ozone_http::{Callers, PageClient, Pages};
 
 use super::migration::{self, Levels};
 use super::rule::Report;
@@ -32,7 +32,7 @@ const RESPONSE_BYTES_MAX: usize = 64;
 const REPORTS_BYTES_MAX: usize = 64 << 10;
 
 /// Returns the HTTP routes with this OM's feature level, and with those of the others.
-pub(crate) fn routes(raft: Arc<RaftHandle>) -> Router {
+pub(crate) fn routes(raft: Arc<RaftHandle>) -> Pages {
     let levels = raft.levels.clone();
     let page = move || {
         let header = [(RELEASE_LEVEL, FeatureLevel::CURRENT.to_string())];
@@ -47,7 +47,11 @@ pub(crate) fn routes(raft: Arc<RaftHandle>) -> Router {
             known.into_iter().map(|(node, level)| (node, level.number())).collect();
         std::future::ready(([(CONTENT_TYPE, "application/json")], json.to_string()))
     };
-    Router::new().route(PATH, get(page)).route(REPORTS_PATH, get(reports))
+    Pages::one(PATH, Callers::Users, get(page)).merge(Pages::one(
+        REPORTS_PATH,
+        Callers::Users,
+        get(reports),
+    ))
 }
 
 /// The reports of the `nodes` that respond. A node that rejects the request and may run Java Ozone has `None`.
