@@ -109,14 +109,18 @@ describe("the file manager", () => {
     assert.deepEqual(await keysOf(alice, "blind"), ["b", "held"]);
   });
 
-  test("a folder that is opened under With deleted keeps that view", async (t) => {
+  test("a deleted folder can be opened and restored under With deleted", async (t) => {
     const alice = await bucketOfAlice("history", {});
     await alice("PUT", { path: "history", versioning: "" }, VERSIONING);
-    await fill(alice, "history", { "gone/a": "a" });
-    await alice("DELETE", { path: "history/gone/a" });
+    for (const text of ["old", "new"]) await fill(alice, "history", { "gone/a": text, "gone/deep/b": text, "gone/kept": text });
+    for (const key of ["a", "deep/b"]) await alice("DELETE", { path: `history/gone/${key}` });
     const page = await visit(t, "alice", { bucket: "history", deleted: "1" });
     await page.getByRole("link", { name: "gone/" }).click();
     await page.getByRole("row", { name: "a Deleted" }).waitFor();
+    await page.goBack();
+    await press(page.getByRole("row", { name: "gone/" }), "Restore");
+    await page.getByText("Restored 2 objects.").waitFor();
+    for (const key of ["a", "deep/b"]) assert.equal(await (await alice("GET", { path: `history/gone/${key}` })).text(), "new");
   });
 
   test("old versions, all versions and buckets are deleted", async (t) => {

@@ -32,9 +32,9 @@ def test_errors_and_status_follow_a_lowered_level_and_its_finalization(clusters:
     time.sleep(REVIEW_SECONDS)
     assert any("not finalized" in it for it in cluster.problems())
     done = cluster.admin.attempt("admin", "om", "finalizeupgrade")
-    assert done.returncode == 0, done.stderr
-    with subtests.test("the finalization names the member that holds the level"):
-        assert re.search(f"{absent} .* is down. The feature level cannot rise", done.stderr)
+    with subtests.test("the finalization fails, and names the member that holds the level"):
+        assert done.returncode and re.search(f"not enabled yet. {absent} .* is down", done.stderr), done
+        assert cluster.admin.run("admin", "om", "finalizationstatus").strip() == "FINALIZATION_IN_PROGRESS"
     time.sleep(REVIEW_SECONDS)
     with subtests.test("a member that is down does not make status ask for another finalization"):
         assert not [it for it in cluster.problems() if "not finalized" in it]
@@ -42,6 +42,7 @@ def test_errors_and_status_follow_a_lowered_level_and_its_finalization(clusters:
     cluster.up(absent)
     time.sleep(2 * REVIEW_SECONDS)
     cluster.admin.run("sh", "snapshot", "create", BUCKET, "monday")
+    assert cluster.admin.run("admin", "om", "finalizationstatus").strip() in ("FINALIZATION_DONE", "ALREADY_FINALIZED")
 
 
 def test_the_successor_of_a_hung_older_leader_does_not_wait_for_its_report(clusters: Clusters, format_5) -> None:

@@ -60,11 +60,11 @@ def test_a_restore_cancels_queued_deletions(clusters, note):
     note(released.strip())
 
 
-def test_a_protected_backup_undoes_a_mass_deletion(clusters):
-    """A protected backup undoes a deletion in closed containers; status, a metric and the test know of it."""
+def test_a_plain_backup_undoes_a_mass_deletion(clusters):
+    """A backup without options undoes a deletion in closed containers; status, a metric and the test know of it."""
     cluster = restorable(clusters)
     saved = {f"key{number}": cluster.put(f"key{number}", 100_000) for number in range(4)}
-    backup = cluster.back_up("backup", "--protect", "1h")
+    cluster.admin.run("admin", "backup", backup := cluster.root / "backup")
     cluster.delete(*saved)
     cluster.let_deletions_run()
     recovery = cluster.status()["storage"]["recovery"]

@@ -85,7 +85,8 @@ class Restorable(Machines):
         self.until("all containers are closed", are_closed, self.replica_states)
 
     def back_up(self, name: str, *options: str) -> pathlib.Path:
-        self.admin.run("admin", "backup", self.root / name, *options)
+        """Without options, nothing protects the backup's blocks."""
+        self.admin.run("admin", "backup", self.root / name, *(options or ("--protect", "0")))
         return self.root / name
 
     def offline(self, name: str, *words: object) -> str:

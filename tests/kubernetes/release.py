@@ -18,7 +18,7 @@ def values_of(heading: str, block: int = 0) -> dict[str, Any]:
 class Release:
     def __init__(self, namespace: Namespace, size: str = "ha") -> None:
         self.namespace, self.values = namespace, {}
-        self.edit(values_of("Install") | {"size": size})
+        self.edit(values_of("Install") | {"size": size, "antiAffinity": "preferred"})
         self.notes = self.install().partition("NOTES:\n")[2]
         self.secret = base64.b64decode(namespace.get("secret ozone-admin")["data"]["secretKey"]).decode()
         self.objects = Objects(namespace.address("ozone-s3"), "admin", self.secret)

@@ -61,6 +61,10 @@ class VirtualNetwork(hosts.Network):
             self._speeds |= dict.fromkeys([(name, other), (other, name)], (latency_seconds, bytes_per_second))
         self._update_links()
 
+    def flip_bits(self, sender: str, receiver: str, port: int, count: int) -> None:
+        """Flips one bit in each of the next `count` segments with bulk data between two machines, from or to `port`."""
+        command("link", self._id(sender), self._id(receiver), "flip", count, port)
+
     def set_round_trip(self, seconds: float, jitter: float = 0) -> None:
         """Adds `seconds` to the round trip between any two machines, including those that are added later. The clients' machine is exempt.
 

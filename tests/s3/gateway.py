@@ -92,6 +92,11 @@ class S3Cluster(LocalWithGateways):
         assert done.returncode == 0, f"{words}: {done.stderr}"
         return done.stdout
 
+    def stores(self, data: bytes) -> bool:
+        """Whether a block, a pack or a Raft log has these bytes."""
+        files = [it for pattern in ("*.block", "*.pack", "log_*") for it in self.data_directory.rglob(pattern) if it.is_file()]
+        return any(data in it.read_bytes() for it in files)
+
     def secret(self, user: str) -> str:
         """Creates the user's secret at the first call."""
         if user not in self.secrets:

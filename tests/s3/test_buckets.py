@@ -26,6 +26,16 @@ def test_a_bucket_exists_from_its_creation_to_its_deletion(cluster: S3Cluster, s
     assert_rejected("NoSuchBucket", 404, s3.list_objects_v2, Bucket=bucket)
 
 
+@pytest.mark.parametrize("layout", ["OBJECT_STORE", "FILE_SYSTEM_OPTIMIZED"])
+def test_a_rejected_deletion_keeps_uploads_and_directories(cluster: S3Cluster, s3: Client, bucket: Bucket, layout: str) -> None:
+    upload = s3.create_multipart_upload(Bucket=bucket, Key="a/k")["UploadId"]
+    cluster.ozone("sh", "snapshot", "create", f"/s3v/{bucket}", "one")
+    assert_rejected("BucketNotEmpty", 409, s3.delete_bucket, Bucket=bucket)
+    assert s3.list_parts(Bucket=bucket, Key="a/k", UploadId=upload)["UploadId"] == upload
+    if layout == "FILE_SYSTEM_OPTIMIZED":
+        cluster.ozone("fs", "-test", "-d", bucket.ofs("a"))
+
+
 def test_an_invalid_bucket_name_is_rejected(s3: Client) -> None:
     assert_rejected("InvalidBucketName", 400, s3.create_bucket, Bucket="Bad_Name")
 

@@ -41,11 +41,9 @@ def gateway_with_other_master_keys(cluster: S3Cluster) -> Iterator[Client]:
 
 
 def put_encrypted(bucket, key, **request):
-    """Puts an object, and checks with `ozone sh` that it is stored encrypted."""
-    told = bucket.s3.put_object(Bucket=bucket, Key=key, Body=b"plain text" * 10, **request)
-    assert bucket.get(key) == b"plain text" * 10
-    stored = bucket.cluster.ozone("sh", "key", "cat", f"/s3v/{bucket}/{key}")
-    assert "plain" not in stored
+    """Puts an object, and checks that it is stored encrypted."""
+    told = bucket.s3.put_object(Bucket=bucket, Key=key, Body=(data := random.randbytes(100)), **request)
+    assert bucket.get(key) == data and not bucket.cluster.stores(data[:16])
     head = bucket.s3.head_object(Bucket=bucket, Key=key)
     for answer in (told, head):
         assert answer["ServerSideEncryption"] == request.get("ServerSideEncryption", "AES256")
@@ -60,7 +58,7 @@ def test_sse_s3_and_sse_kms_store_ciphertext(cluster: S3Cluster, s3: Client, buc
     assert_rejected("KMS.NotFoundException", 400, s3.put_object, Bucket=bucket, Key="c", ServerSideEncryption="aws:kms", SSEKMSKeyId="third")
     assert_rejected("InvalidArgument", 400, s3.put_object, Bucket=bucket, Key="c", ServerSideEncryption="rot13")
     s3.copy_object(Bucket=bucket, Key="open", CopySource={"Bucket": bucket, "Key": "b"})
-    assert cluster.ozone("sh", "key", "cat", f"/s3v/{bucket}/open") == "plain text" * 10
+    assert cluster.stores(bucket.get("b"))
 
 
 def test_the_option_of_a_bucket_key_is_returned_as_it_was_written(s3: Client, bucket: Bucket) -> None:
@@ -104,7 +102,7 @@ def test_parts_are_encrypted_as_their_upload_began(cluster: S3Cluster, s3: Clien
         across = s3.get_object(**place, Range=f"bytes={PART - 3}-{PART + 2}", **each)["Body"].read()
         assert across == data[PART - 3 : PART + 3]
         assert s3.get_object(**place, PartNumber=2, **each)["Body"].read() == b"the last part"
-        assert "the last part" not in cluster.ozone("sh", "key", "cat", f"/s3v/{bucket}/{key}")
+        assert not cluster.stores(b"the last part")
 
 
 def test_a_multipart_object_survives_rewrite_and_copy_by_other_commands(cluster: S3Cluster, s3: Client, bucket: Bucket, seed: int) -> None:

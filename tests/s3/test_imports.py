@@ -73,6 +73,14 @@ def damaging(cluster, request):
     return status, headers, data
 
 
+def damaging_at_random(cluster, request):
+    """As `damaging`, but with other damage in each response."""
+    status, headers, data = forwarded(cluster, request)
+    if "/hurt" in request.path and "tagging" not in request.path and data:
+        data = os.urandom(4) + data[4:]
+    return status, headers, data
+
+
 def md5(data):
     return hashlib.md5(data, usedforsecurity=False).hexdigest()
 
@@ -183,7 +191,7 @@ def test_versions_are_copied_in_order_and_only_once(s3: Client, bucket: Bucket, 
 def test_damaged_data_never_appear_and_come_with_the_next_run(cluster: S3Cluster, s3: Client, bucket: Bucket, seed: int) -> None:
     bucket.put("sound", "hurt")
     upload_in_parts(bucket, seed, "hurt-film")
-    with serving(functools.partial(damaging, cluster)) as proxy:
+    with serving(functools.partial(damaging_at_random, cluster)) as proxy:
         done = run_import(bucket, source=proxy)
     assert (done.returncode, done.stdout) == (255, "1 copied (5 bytes), 0 there already, 2 failed\n"), done.stderr
     assert [row[0] for row in content(copy_of(bucket))] == ["sound"]
@@ -240,7 +248,7 @@ def test_a_file_without_an_etag_is_copied_again_when_it_changes(bucket: Bucket) 
     source = JavaGateway({"file": {0: b"old"}})
     with serving(source) as java:
         expect_import(bucket, 0, "^1 copied", source=java)
-        source.objects["file"], source.modified = {0: b"new"}, "2100-01-01T00:00:00.001Z"
+        source.objects["file"], source.modified = {0: b"new"}, "2001-01-01T00:00:00.001Z"
         expect_import(bucket, 0, "^1 copied", source=java)
     assert copy_of(bucket).get("file") == b"new"
 
@@ -278,6 +286,80 @@ def test_a_write_to_the_target_during_the_copy_stays(cluster: S3Cluster, s3: Cli
     assert copy_of(bucket).get("a") == b"newer"
 
 
+def test_an_overwrite_during_the_copy_arrives_with_the_next_run_and_survives_the_way_back(cluster: S3Cluster, s3: Client, bucket: Bucket) -> None:
+    def overtaken(request):
+        response = forwarded(cluster, request)
+        if request.command == "GET" and request.path.endswith("/a"):
+            s3.put_object(Bucket=bucket, Key="a", Body=b"new")
+        return response
+
+    s3.put_object(Bucket=bucket, Key="a", Body=b"old")
+    with serving(overtaken) as proxy:
+        expect_import(bucket, 0, "^1 copied", source=proxy)
+    back = cluster.attempt("import", f"{cluster.endpoint}/{copy_of(bucket)}", f"{cluster.endpoint}/{bucket}", **KEYS)
+    assert (back.returncode, bucket.get("a"), copy_of(bucket).get("a")) == (255, b"new", b"old")
+    assert_imported(bucket, "^1 copied")
+
+
+def test_a_copy_of_another_source_and_a_changed_copy_stay(cluster: S3Cluster, s3: Client, bucket: Bucket) -> None:
+    other = bucket.sibling("-other")
+    s3.create_bucket(Bucket=other)
+    s3.put_object(Bucket=other, Key="merged", Body=b"first source")
+    assert cluster.attempt("import", f"{cluster.endpoint}/{other}", f"{cluster.endpoint}/{copy_of(bucket)}", **KEYS).returncode == 0
+    bucket.put("a", "b")
+    expect_import(bucket, 0, "^2 copied")
+    s3.copy_object(Bucket=copy_of(bucket), Key="a", CopySource=f"{copy_of(bucket)}/b")
+    for key in ("merged", "a", "b"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"later")
+    expect_import(bucket, 255, "^1 copied .* 2 kept")
+    assert [copy_of(bucket).get(key) for key in ("merged", "a", "b")] == [b"first source", b"b", b"later"]
+
+
+def test_etags_that_only_look_like_digests_stop_no_copy(bucket: Bucket, seed: int) -> None:
+    class WithoutDigests(JavaGateway):
+        def etag(self, key):
+            return "0" * 32 + (f"-{len(self.objects[key])}" if key != "plain" else "")
+
+    source = WithoutDigests(
+        {"plain": {1: b"old"}, "single": {1: b"one"}, "parts": {1: random.Random(seed).randbytes(5 * MB), 2: b"end"}}, shows_itself=False
+    )
+    with serving(source) as store:
+        assert "does not match its ETag" in expect_import(bucket, 0, "^3 copied", source=store)
+        expect_import(bucket, 0, "^0 copied .* 3 there", source=store)
+        source.objects["plain"], source.modified = {1: b"new"}, "2020-01-02T00:00:00.001Z"
+        expect_import(bucket, 0, "0 failed$", source=store)
+    assert [copy_of(bucket).get(key) for key in source.objects] == [source.data(key) for key in source.objects]
+
+
+def test_suspended_versioning_arrives_suspended(s3: Client, bucket: Bucket) -> None:
+    bucket.set_versioning()
+    bucket.put("story", "story")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    bucket.put("note")
+    for summary in ("^3 copied", "^0 copied"):
+        assert_imported(bucket, summary)
+        assert s3.get_bucket_versioning(Bucket=copy_of(bucket))["Status"] == "Suspended"
+    s3.put_object(Bucket=bucket, Key="note", Body=b"replaced")
+    assert_imported(bucket, "^1 copied")
+    copy_of(bucket).set_versioning()
+    assert "Suspended only in the source" in expect_import(bucket, 255, "1 different", "--verify")
+
+
+def test_keys_that_the_source_does_not_list_are_copied_from_a_file(bucket: Bucket, tmp_path) -> None:
+    class Hiding(JavaGateway):
+        def listing(self, query):
+            return JavaGateway({"report": self.objects["report"]}).listing(query)
+
+    keys = tmp_path / "keys.txt"
+    keys.write_bytes("\ufeffreport\r\nreport/2027.csv\r\n\r\ngone\r\n".encode())
+    with serving(Hiding({"report": {0: b"r"}, "report/2027.csv": {0: b"csv"}})) as store:
+        expect_import(bucket, 0, "^1 copied", source=store)
+        assert "only the keys that the source lists" in expect_import(bucket, 0, "^1 identical", "--verify", source=store)
+        assert "report/2027.csv: missing" in expect_import(bucket, 255, "1 different", "--verify", "--keys", str(keys), source=store)
+        assert "gone: not in the source" in expect_import(bucket, 0, "^1 copied .* 1 there", "--keys", str(keys), source=store)
+    assert copy_of(bucket).get("report/2027.csv") == b"csv"
+
+
 def test_later_locks_are_applied_and_later_tags_are_reported(s3: Client, locked: Bucket) -> None:
     locked.put("a")
     assert_imported(locked, "^1 copied")
@@ -295,8 +377,6 @@ def test_later_locks_are_applied_and_later_tags_are_reported(s3: Client, locked:
 def test_later_metadata_are_copied(s3: Client, bucket: Bucket) -> None:
     bucket.put("a")
     assert_imported(bucket, "^1 copied")
-    # The wait makes the overwrite visible, because LastModified has only whole seconds.
-    time.sleep(1)
     s3.put_object(Bucket=bucket, Key="a", Body=b"a", ContentType="text/x-new")
     assert_imported(bucket, "^1 copied")
 
@@ -315,12 +395,15 @@ def test_user_metadata_of_directories_with_entries_are_copied_and_verified(clust
 
 def test_objects_with_sse_s3_are_checked_against_their_etag(cluster: S3Cluster, bucket: Bucket) -> None:
     def encrypted(request):
-        status, headers, data = damaging(cluster, request)
+        status, headers, data = damaging_at_random(cluster, request)
         return status, headers | {"x-amz-server-side-encryption": "AES256"}, data
 
     bucket.put("sound", "hurt")
     with serving(encrypted) as proxy:
-        assert "stored unencrypted" in expect_import(bucket, 255, "^1 copied .* 1 failed", source=proxy)
+        assert "add --allow-plaintext" in expect_import(bucket, 255, "^0 copied .* 2 failed", source=proxy)
+        expect_import(bucket, 255, "^1 copied .* 1 failed", "--allow-plaintext", source=proxy)
+        assert "sound: differs in encryption" in expect_import(bucket, 255, "^0 identical", "--verify", source=proxy)
+        expect_import(bucket, 255, "^1 identical", "--verify", "--allow-plaintext", source=proxy)
     assert [row[0] for row in content(copy_of(bucket))] == ["sound"]
 
 

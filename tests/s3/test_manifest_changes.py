@@ -220,6 +220,14 @@ def test_bucket_settings_are_those_of_the_s3_api(cluster: S3Cluster, s3: Any) ->
     [
         ({"lifecycle": [{"Status": "Enabled", "Filter": {"Prefx": "a/"}, "Expiration": {"Days": 1}}]}, "Filter has no element"),
         ({"lifecycle": [{"Status": "Enabled", "Filter": {"Prefix": None}, "Expiration": {"Days": 1}}]}, "Prefix has no value"),
+        ({"lifecycle": [{"Status": "Enabled", "Filter": {"Prefix": []}, "Expiration": {"Days": 1}}]}, "Prefix of a filter must not be an empty list"),
+        (
+            {"lifecycle": [{"Status": "Enabled", "Filter": {"And": {"Tags": []}}, "Expiration": {"Days": 1}}]},
+            "Tags of a filter must not be an empty list",
+        ),
+        ({"lifecycle": [{"Status": "Enabled", "Filter": {"Prefix": {}}, "Expiration": {"Days": 1}}]}, "Prefix has no value"),
+        ({"lifecycle": [{"Status": "Enabled", "Filter": "", "Expiration": {"Days": 1}}]}, "Filter must have fields"),
+        ({"lifecycle": [{"Status": "Enabled", "Prefix": [], "Expiration": {"Days": 1}}]}, "Prefix must be a single value"),
         ({"lifecycle": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 0}}]}, "must be a positive integer"),
         ({"object-lock": False}, "cannot be disabled"),
         ({"versioning": False}, "Object Lock requires versioning"),

@@ -47,6 +47,11 @@ const PART_NUMBER_MAX: u32 = 10_000;
 /// The number of a part, and its size in bytes.
 pub type Part = (u32, u64);
 
+/// Whether the properties with these names are those of an object with server-side encryption.
+pub fn is_encrypted<'a>(mut names: impl Iterator<Item = &'a String>) -> bool {
+    names.any(|name| OF_ENCRYPTED.contains(&name.as_str()))
+}
+
 /// Encodes part numbers and sizes as the value of [`PART_SIZES`].
 pub fn encode_parts(parts: &[Part]) -> String {
     let runs = parts.chunk_by(|a, b| a.0.checked_add(1) == Some(b.0) && a.1 == b.1);
@@ -107,8 +112,9 @@ pub fn parts(key: &KeyInfo) -> Vec<Part> {
 /// decrypted without its parts. The Ozone Manager does this in its responses, so that a copy or rewrite by any client
 /// stays readable.
 pub fn record_encrypted_parts(key: &mut KeyInfo) {
-    let is_encrypted = key.metadata.iter().any(|pair| OF_ENCRYPTED.contains(&pair.key.as_str()));
-    if is_encrypted && property(key, PART_SIZES).is_none() {
+    if is_encrypted(key.metadata.iter().map(|pair| &pair.key))
+        && property(key, PART_SIZES).is_none()
+    {
         record_parts(key);
     }
 }

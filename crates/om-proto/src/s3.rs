@@ -28,8 +28,13 @@ pub const COMMIT_TIME: &str = "Commit-Time";
 /// The property of a multipart upload that names its initiator, if another user will own the
 /// object.
 pub const INITIATOR: &str = "s3.Initiator";
+/// The key property in which `ozone import` records what the object is a copy of.
+pub const COPY_OF: &str = "s3.Copy-Of";
 /// The property of a part that was copied from the key that its upload replaces: the generation of that key.
 pub const SOURCE_GENERATION: &str = "s3.Source-Generation";
+
+/// The bucket property that holds the default server-side encryption. An empty value means none.
+pub const ENCRYPTION: &str = "s3.encryption";
 
 /// The bucket property that enables Object Lock. See [`crate::object_lock::Configuration`].
 pub const OBJECT_LOCK: &str = "s3.object-lock";

@@ -13,6 +13,15 @@ fn root() -> PathBuf {
 
 /// Numbers of fields and values that are ours; Java keeps the fields as unknown ones.
 const OURS_FROM: i32 = 1000;
+/// The fields that Java Ozone has since 2.3, by message and name.
+const OF_2_3: [[&str; 2]; 6] = [
+    ["BucketInfo", "tags"],
+    ["CreateKeyRequest", "derivedKeyPiggyBacking"],
+    ["KeyArgs", "partIv"],
+    ["KeyInfo", "partIv"],
+    ["KeyLocation", "partIv"],
+    ["S3Authentication", "s3Action"],
+];
 /// Messages that are ours.
 const OURS: [&str; 18] = [
     "GarbageCondition",
@@ -168,7 +177,9 @@ fn every_message_field_and_enum_is_that_of_java_ozone() {
 
         let (ours, golden) = (facts_of_file(ours), facts_of_golden(file));
         let missing: Vec<_> = golden.difference(&ours).collect();
-        let surplus: Vec<_> = ours.difference(&golden).collect();
+        let is_later =
+            |fact: &&String| OF_2_3.iter().any(|it| fact.contains(it[0]) && fact.contains(it[1]));
+        let surplus: Vec<_> = ours.difference(&golden).filter(|it| !is_later(it)).collect();
         assert!(missing.is_empty() && surplus.is_empty(), "{name}:\n-{missing:#?}\n+{surplus:#?}");
         compared.insert(name.to_owned(), golden.len());
     }

@@ -37,6 +37,8 @@ pub struct Bucket {
     pub modification_time: i64,
     /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
+    /// The tags that Java Ozone 2.3 has stored. Ozonide keeps its own in the metadata.
+    pub tags: BTreeMap<String, String>,
     /// The name of the KMS key, if the bucket is encrypted.
     pub encryption_key: Option<String>,
     /// The source volume and bucket, if this bucket is a link.
@@ -119,6 +121,7 @@ impl Bucket {
             creation_time: count(info.creation_time),
             modification_time: count(info.modification_time),
             metadata: metadata(info.metadata),
+            tags: metadata(info.tags),
             encryption_key: info.beinfo.map(|key| key.key_name),
             source: info.source_volume.zip(info.source_bucket),
             used_bytes: count(info.used_bytes) + pending_bytes,

@@ -323,6 +323,7 @@ async fn a_page_of_a_tree_asks_for_little_more_than_it_shows() {
 
 fn bucket() -> ozone_client::Bucket {
     ozone_client::Bucket {
+        tags: Default::default(),
         volume: "vol1".to_owned(),
         name: "buck1".to_owned(),
         storage_type: hdds::StorageTypeProto::Disk,
@@ -406,6 +407,7 @@ fn block(local: i64, pipeline: hdds::Pipeline) -> KeyLocation {
         token: None,
         pipeline: Some(pipeline),
         part_number: None,
+        part_iv: None,
     }
 }
 

@@ -69,8 +69,8 @@ fn template(security: bool) -> String {
 
 fn value(key: &str) -> &'static str {
     match key {
-        // Java writes /tmp itself, whose mode a daemon would set to 700.
-        "ozone.metadata.dirs" => "/tmp/ozone",
+        // Java writes /tmp, which a reboot or a cleaner empties.
+        "ozone.metadata.dirs" => "/var/lib/ozone/metadata",
         "ozone.om.address" | "ozone.scm.names" | "ozone.scm.client.address" => "localhost",
         TRUSTED => "127.0.0.1",
         "ozone.security.enabled" | "ozone.security.http.kerberos.enabled" => "true",

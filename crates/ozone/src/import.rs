@@ -1,5 +1,8 @@
 //! `ozone import`: a bucket of another S3 store, through the gateway.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
 use clap::Args;
 use indicatif::ProgressBar;
 use ozone_cli::GlobalArgs;
@@ -12,6 +15,9 @@ const KEYS: &str = "Credentials come from the environment: AWS_ACCESS_KEY_ID and
     target, with AWS_SESSION_TOKEN and AWS_REGION if needed; the same with the prefix SOURCE_ for \
     the source. To resume an import, run it again.";
 
+const UNLISTED: &str = "This compared only the keys that the source lists. MinIO lists no key below the name of an object, \
+    such as report/2027.csv beside report; see --keys and docs/s3/from-minio.md.";
+
 /// `ozone import`.
 #[derive(Args, Debug)]
 #[command(after_help = KEYS)]
@@ -23,12 +29,18 @@ pub struct ImportArgs {
     /// Only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
+    /// Only the keys in this file, one on each line, even if the source does not list them
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
     /// Number of keys to copy concurrently
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
     parallel: u16,
     /// Also replace objects, metadata, tags and legal holds that may be newer in the target
     #[arg(long)]
     overwrite: bool,
+    /// Store encrypted objects unencrypted if the target has no master keys
+    #[arg(long)]
+    allow_plaintext: bool,
     /// Copy nothing: read both buckets and report every difference
     #[arg(long, conflicts_with = "overwrite")]
     verify: bool,
@@ -50,6 +62,16 @@ fn credentials(front: &str) -> Result<Credentials, Failure> {
         token: get("SESSION_TOKEN"),
         region: get("REGION").unwrap_or_else(|| "us-east-1".to_owned()),
     })
+}
+
+fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
+    let failed = |error: &dyn std::fmt::Display| {
+        Failure::usage(format!("failed to read {}: {error}", path.display()))
+    };
+    let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+    let text = ozone_config::decode_text(&bytes).map_err(|error| failed(&error))?;
+    let keys: BTreeSet<_> = text.lines().filter(|key| !key.is_empty()).collect();
+    Ok(keys.into_iter().map(str::to_owned).collect())
 }
 
 fn import_summary(
@@ -78,8 +100,10 @@ pub fn run(global: &GlobalArgs, args: ImportArgs) -> Result<(), Failure> {
         source: Store::new(&session.conf, &args.source, credentials("SOURCE_")?).map_err(failed)?,
         target: Store::new(&session.conf, &args.target, credentials("")?).map_err(failed)?,
         prefix: args.prefix,
+        keys: args.keys.as_deref().map(read_keys).transpose()?,
         parallel: args.parallel.into(),
         overwrite: args.overwrite,
+        allows_plaintext: args.allow_plaintext,
     };
     let summary = if args.verify { verify_summary } else { import_summary };
     let spinner = ProgressBar::new_spinner();
@@ -98,5 +122,11 @@ pub fn run(global: &GlobalArgs, args: ImportArgs) -> Result<(), Failure> {
     })?;
     spinner.finish_and_clear();
     session.print(&summary(&tally))?;
-    if tally.failed + tally.different == 0 { Ok(()) } else { Err(Failure::Said) }
+    if tally.failed + tally.different > 0 {
+        return Err(Failure::Said);
+    }
+    if args.verify && import.keys.is_none() {
+        stderr_line!("{UNLISTED}");
+    }
+    Ok(())
 }

@@ -58,8 +58,8 @@ openshift: false
 # These are merged into the defaults, which meet the Pod Security Standard "restricted". Change `fsGroup` together with `runAsUser`.
 podSecurityContext: {}
 securityContext: {}
-# With `required`, no node gets two SCMs, Ozone Managers or datanodes. Use that in production.
-antiAffinity: preferred
+# No node gets two SCMs, Ozone Managers or datanodes. `preferred` allows it, for a trial on fewer than three nodes.
+antiAffinity: required
 
 # Each of the following also takes nodeSelector, tolerations, affinity, priorityClassName, podAnnotations and podLabels.
 single:

@@ -24,6 +24,10 @@ AMPLE_BYTES_PER_SECOND, ROUND_TRIPS_MAX, AVOIDANCE_SECONDS = 10**7, 50, 5
 # This is the default of ozone.scm.datanode.pipeline.limit.
 PIPELINES_PER_DATANODE = 2
 ROUND_TRIPS_SECONDS = (0.002, 0.005, 0.01)
+# The datanodes' ports for Raft between them, Raft from clients, reads and erasure-coded writes, and replication.
+DATA_PORTS = (9856, 9858, 9858, 9859, 9886)
+# A corrupted transmission costs a new connection or a new block.
+RESEND_SECONDS = 5
 # The delay of each transmission varies by up to this fraction of its mean.
 JITTER = 0.25
 
@@ -86,6 +90,26 @@ class Links(Fault):
             self.site.network.set_speed(machine_of(name), latency, rate)
             time.sleep(duration(choice))
             self.site.network.set_speed(machine_of(name))
+
+
+class FlippedBits(Fault):
+    NAME, CHANCE = "flipped-bits", 0.3
+
+    @action(weight=4)
+    def corrupt_in_transit(self, choice: random.Random) -> None:
+        """Flips a bit in some of the data that one machine sends to or from datanodes. Without TLS, only Ozone's checksums can notice it."""
+        site = self.site
+        senders = [hosts.CLIENT, *sorted({machine_of(name) for name in [*site.datanodes, *site.gateways, *site.oms]})]
+        sender, port = choice.choice(senders), choice.choice(DATA_PORTS)
+        receivers = [it for it in site.network.addresses if it != sender]
+        with self.run.disturbance(f"flipped bits from {sender} on port {port}", RESEND_SECONDS, set(), RESEND_SECONDS, "network") as disturbance:
+            disturbance.only_delays, disturbance.is_observable = True, False
+            for receiver in receivers:
+                site.network.flip_bits(sender, receiver, port, 1)
+            self.run.burst()
+            time.sleep(choice.choice([1.5, 7, 30]))
+            for receiver in receivers:
+                site.network.flip_bits(sender, receiver, port, 0)
 
 
 class Firewall(Fault):

@@ -37,11 +37,13 @@ class Objects(Feature):
     NAME, CHANCE, GATEWAYS = "objects", 0.3, ("s3g",)
     BUCKET_OPTIONS: tuple[str, ...] = ()
 
-    def start(self) -> None:
-        self.s3, self.sizes = ObjectStore(self.run), Sizes()
-        self.buckets: dict[str, dict[str, Key]] = {}
+    def adopt(self, buckets: dict[str, dict[str, Key]]) -> None:
+        self.s3, self.sizes, self.buckets = ObjectStore(self.run), Sizes(), buckets
         # How many multipart uploads each bucket may have.
         self.uploads: collections.Counter[str] = collections.Counter()
+
+    def start(self) -> None:
+        self.adopt({})
         for layout in ("obs", "fso", "legacy"):
             bucket = f"{self.NAME}-{layout}"
             self.run.ozone("sh", "bucket", "create", f"/s3v/{bucket}", "--layout", layout, *self.BUCKET_OPTIONS)
@@ -312,10 +314,10 @@ class Objects(Feature):
         scan."""
         end = time.monotonic() + REPAIR_SECONDS_MAX
         while "damage" not in self.run.features:
-            if (report := json.loads(self.site.admin.run("debug", "replicas", "verify", "--checksums", f"/s3v/{bucket}")))["pass"]:
+            if (report := self.site.admin.attempt("debug", "replicas", "verify", "--checksums", f"/s3v/{bucket}")).returncode == 0:
                 return
             if time.monotonic() > end:
-                raise Violation("end: a replica cannot be read", report)
+                raise Violation("end: a replica cannot be read", report.stdout + report.stderr)
             time.sleep(POLL_SECONDS)
 
     def delete_all(self) -> None:

@@ -86,7 +86,7 @@ class Restores(Procedure):
 
     def take_backup(self, choice: random.Random, is_protected: bool = True) -> Backup:
         path = self.site.root / f"backup{choice.randrange(3)}"
-        words = ["backup", path, *(["--protect", "7d"] if is_protected else [])]
+        words = ["backup", path, *([] if is_protected else ["--protect", "0"])]
         self.interrupt(choice, None, "admin", *words)
         backup = Backup(path, time.monotonic(), dict(self.witnesses.state), is_protected)
         self.admin(*words)

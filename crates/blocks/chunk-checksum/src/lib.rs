@@ -8,7 +8,9 @@
 //! The rules are those of Ozone's `Checksum` and `ChecksumByteBufferFactory`.
 //! Start reading at [`compute`] and [`verify`].
 
+mod command;
 mod piece;
+mod stream;
 
 use std::fmt;
 
@@ -16,7 +18,9 @@ use bytes::{Bytes, BytesMut};
 use hdds_proto::datanode::{ChecksumData, ChecksumType};
 use thiserror::Error;
 
+pub use command::{description_checksum, verify_command};
 pub use piece::PieceSums;
+pub use stream::StreamCrcs;
 
 /// Bytes per checksum when a message asks for 0: one checksum for everything would be unbounded.
 /// Ozone's default of `ozone.client.bytes.per.checksum`.
@@ -111,6 +115,9 @@ pub enum ChecksumError {
         /// As computed, in hex.
         computed: String,
     },
+    /// The ids, offsets, lengths or checksums in a command changed: send it again.
+    #[error("checksum mismatch in the description of the data")]
+    Description,
     /// There are more bytes than checksums.
     #[error("{data_bytes} bytes need {needed} checksums but only {present} are present")]
     TooFew {

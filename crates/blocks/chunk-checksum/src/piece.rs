@@ -52,7 +52,12 @@ pub(crate) fn combine(
     second_bytes: u64,
 ) -> Option<u32> {
     let kind = match algorithm {
-        Algorithm::Crc32 => CrcAlgorithm::Crc32IsoHdlc,
+        // `crc-fast` squares a matrix for each call, which is far slower.
+        Algorithm::Crc32 => {
+            let mut joined = crc32fast::Hasher::new_with_initial(first);
+            joined.combine(&crc32fast::Hasher::new_with_initial_len(second, second_bytes));
+            return Some(joined.finalize());
+        }
         Algorithm::Crc32c => CrcAlgorithm::Crc32Iscsi,
         Algorithm::None | Algorithm::Sha256 | Algorithm::Md5 => return None,
     };

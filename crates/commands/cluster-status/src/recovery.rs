@@ -1,10 +1,13 @@
 //! Holds and backups, as the leading SCM knows them, and what the archive can restore.
 
-use hdds_proto::recovery::{Cause, Hold, Response, State};
+use hdds_proto::recovery::{Cause, Hold, Protection, Response, State};
 use ozone_http::diagnosis::{ArchiveState, NoArchive};
 use serde::Serialize;
 
 use crate::Member;
+
+/// SCM dates a backup and its protection in one call, at most this far apart.
+const BEGIN_MS_MAX: u64 = 1_000;
 
 /// The cluster's holds and backups.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -24,6 +27,8 @@ pub struct Recovery {
     pub on_hold: bool,
     /// The age of the newest backup. With several OM services, this is the greatest of their ages.
     pub newest_backup_age_seconds: Option<u64>,
+    /// Whether a service's newest backup is neither protected nor within the retention time, so that deletions may have freed its blocks.
+    pub newest_backup_may_lack_data: bool,
     /// The number of backups whose blocks are kept.
     pub protected_backups: usize,
     /// The size of the deleted blocks that are kept for those backups and for the retention time, on all replicas.
@@ -78,7 +83,20 @@ impl From<Response> for Recovery {
         let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1_000;
         let backups = state.services.iter().filter_map(|it| it.newest_backup.as_ref());
         let complete = backups.filter(|backup| backup.taken_ms > 0);
+        let may_lack_data = state.services.iter().any(|service| {
+            let Some(backup) = service.newest_backup.as_ref().filter(|it| it.taken_ms > 0) else {
+                return false;
+            };
+            let protects = |it: &Protection| {
+                it.is_backup()
+                    && it.until_ms > now_ms
+                    && it.since_ms.abs_diff(backup.taken_ms) <= BEGIN_MS_MAX
+            };
+            backup.taken_ms.saturating_add(service.window_ms) <= now_ms
+                && !state.protections.iter().any(protects)
+        });
         Self {
+            newest_backup_may_lack_data: may_lack_data,
             holds: hold_causes(&state)
                 .into_iter()
                 .map(|(it, since)| (it, seconds(since)))

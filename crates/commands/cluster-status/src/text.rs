@@ -119,6 +119,12 @@ impl Display for Recovery {
             Some(seconds) => write!(f, "{} ago", duration(seconds))?,
             None => write!(f, "none")?,
         }
+        if self.newest_backup_may_lack_data {
+            write!(
+                f,
+                ", not protected: it lacks the data of keys that were deleted or overwritten since"
+            )?;
+        }
         match (self.protected_backups, HumanBytes(self.protected_bytes)) {
             (0, HumanBytes(0)) => Ok(()),
             (0, bytes) => write!(f, "; the archive's window keeps {bytes} of deleted data"),

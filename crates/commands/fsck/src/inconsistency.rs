@@ -3,6 +3,9 @@
 use om_proto::fsck::{Inconsistency, InconsistencyKind as Kind};
 use serde::Serialize;
 
+/// The finding that changes no status, since S3 allows objects from before the default encryption of their bucket.
+pub(crate) const UNENCRYPTED_KEY: &str = "UNENCRYPTED_KEY";
+
 /// An inconsistency as a report shows it. It comes from one view of the namespace, so it needs no recheck.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,6 +56,10 @@ impl From<Inconsistency> for NamespaceFinding {
             Kind::WrongQuotaUsage => {
                 ("WRONG_QUOTA_USAGE", format!("run `ozone repair om quota start --buckets {path}`"))
             }
+            Kind::UnencryptedKey => (
+                UNENCRYPTED_KEY,
+                "to encrypt it, copy it onto itself through S3 with `--sse`".to_owned(),
+            ),
             _ => ("INCONSISTENT", "run fsck from the OM's release for details".to_owned()),
         };
         let data_missing = matches!(found.kind(), Kind::ShortKey | Kind::LostTree);

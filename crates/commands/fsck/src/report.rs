@@ -67,18 +67,22 @@ impl Report {
         summary.reclaimed_blocks = unreferenced.iter().filter(|one| one.reclaimed).count() as u64;
         self.complete = self.problems.is_empty() && summary.unverified_keys == 0;
         summary.inconsistencies = self.inconsistencies.len() as u64;
-        self.status = if summary.missing_keys > 0
-            || self.inconsistencies.iter().any(|it| it.data_missing)
-        {
-            Outcome::Missing
-        } else if !self.complete {
-            Outcome::Incomplete
-        } else if self.keys.is_empty() && unreferenced.is_empty() && self.inconsistencies.is_empty()
-        {
-            Outcome::Healthy
-        } else {
-            Outcome::Degraded
-        };
+        self.status =
+            if summary.missing_keys > 0 || self.inconsistencies.iter().any(|it| it.data_missing) {
+                Outcome::Missing
+            } else if !self.complete {
+                Outcome::Incomplete
+            } else if self.keys.is_empty()
+                && unreferenced.is_empty()
+                && self
+                    .inconsistencies
+                    .iter()
+                    .all(|it| it.kind == crate::inconsistency::UNENCRYPTED_KEY)
+            {
+                Outcome::Healthy
+            } else {
+                Outcome::Degraded
+            };
     }
 }
 

@@ -28,9 +28,9 @@ pub struct BackupArgs {
     /// A new or empty directory, or one with an earlier backup, which is then replaced
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Keep every block that the backup refers to for so long, such as 7d, also beyond ozonide.recovery.retention
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    protect: Option<Duration>,
+    /// Keep every block that the backup refers to for so long, also beyond ozonide.recovery.retention; 0 keeps none
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration)]
+    protect: Duration,
     /// The same as `ozone admin recovery test DIR`
     #[arg(long, conflicts_with = "protect", hide = true)]
     test: bool,
@@ -47,10 +47,12 @@ fn bandwidth(text: &str) -> Result<u64, &'static str> {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    let has_unit = text.trim_end().ends_with(char::is_alphabetic);
+    let has_unit = text.trim() == "0" || text.trim_end().ends_with(char::is_alphabetic);
     let duration = ozone_config::parse_duration(text, Unit::Seconds)
-        .filter(|it| has_unit && !it.is_zero() && *it <= PROTECTION_MAX);
-    duration.ok_or("expected a duration of at most 36500d with the unit s, m, h or d, such as 36h")
+        .filter(|it| has_unit && *it <= PROTECTION_MAX);
+    duration.ok_or(
+        "expected a duration of at most 36500d with the unit s, m, h or d, such as 36h, or 0",
+    )
 }
 
 pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
@@ -102,12 +104,14 @@ async fn take(
 
     let service = sources.om_service.clone().unwrap_or_default();
     let directory = std::path::absolute(&args.directory)?.display().to_string();
-    let protect_ms = args.protect.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let protect_ms = u64::try_from(args.protect.as_millis()).unwrap_or(u64::MAX);
     let begin = BeginBackup { service: service.clone(), directory: directory.clone(), protect_ms };
-    let begun = match args.protect {
-        Some(_) => Some(recovery::require(scm, Some(Command::BeginBackup(begin))).await?),
-        None => recovery::send(scm, Some(Command::BeginBackup(begin))).await?,
-    };
+    let begun = recovery::send(scm, Some(Command::BeginBackup(begin))).await?;
+    if begun.is_none() && protect_ms > 0 {
+        return Err(Failure::new(
+            "this SCM cannot protect the blocks of a backup; add --protect 0 to take one that later deletions break",
+        ));
+    }
     let taken = backup::take(&args.directory, &info.cluster_id, &client, &sources).await;
     let Some(Response { protection, now_ms: taken_ms, .. }) = begun else {
         return Ok((taken?, None));

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use cluster_status::Role;
 use hdds_client::addresses::{self, HostPort};
+use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::{Session, stderr_line};
 use ozone_client::admin::OmRole;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
@@ -16,6 +16,9 @@ use super::ha::{self, NewLeader, RolesForm};
 use super::open_files::{self, OpenFilesArgs};
 use super::table::framed;
 use super::{Service, ServiceOrHost, upgrade};
+
+/// The leader raises the feature level within a few heartbeats if all members answer.
+const LOOKS_AT_THE_LEVEL: u32 = 20;
 
 /// `ozone admin om`.
 #[derive(Args, Debug)]
@@ -170,8 +173,7 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
                 let begun = client.finalize_upgrade(&own).await?;
                 let look = async || Ok(client.finalization(&own, args.takeover, false).await?);
                 upgrade::follow(session, "Ozone Manager", &begun, look).await?;
-                warn_of_absent_members(session, &address).await;
-                Ok(())
+                await_feature_level(session, &client, &address).await
             })
         }
         OmAdminCommand::FinalizationStatus(om) => {
@@ -216,16 +218,26 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
 }
 
 /// The finalization needs only a majority, but the feature level needs every member.
-async fn warn_of_absent_members(session: &Session, address: &OmAddress) {
+async fn await_feature_level(
+    session: &Session,
+    client: &OzoneClient,
+    address: &OmAddress,
+) -> Result<(), Failure> {
+    for _ in 0..LOOKS_AT_THE_LEVEL {
+        let progress = client.finalization(&upgrade::client(), false, true).await?;
+        if progress.status().as_str_name() != "FINALIZATION_IN_PROGRESS" {
+            return Ok(());
+        }
+        tokio::time::sleep(upgrade::LOOK).await;
+    }
     let service = if let OmAddress::Named(name, _) = address { Some(name.as_str()) } else { None };
     let members = ha::members(&session.conf, async |it| it.ozone_managers(service).await).await;
-    for member in members.iter().filter(|it| members.len() > 1 && it.role == Role::Down) {
-        stderr_line!(
-            "Warning: {} ({}) is down. The feature level cannot rise until it runs this release, or is decommissioned.",
-            member.id,
-            member.rpc
-        );
-    }
+    let down = members.iter().filter(|it| it.role == Role::Down);
+    let down: String = down.map(|it| format!(" {} ({}) is down.", it.id, it.rpc)).collect();
+    Err(Failure::new(format!(
+        "The new features are not enabled yet.{down} They will be once every Ozone Manager runs this release, or is \
+         decommissioned."
+    )))
 }
 
 fn decommission(session: &Session, args: &DecommissionArgs) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use ozone_client::admin::UpgradeFinalizationStatus;
 use uuid::Uuid;
 
 /// Between two looks at a finalization.
-const LOOK: Duration = Duration::from_millis(500);
+pub const LOOK: Duration = Duration::from_millis(500);
 
 /// By what a server knows who follows a finalization.
 pub fn client() -> String {

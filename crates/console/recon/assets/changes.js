@@ -8,11 +8,12 @@ import { confirmed } from "./dialog.js";
 import { html, update } from "./dom.js";
 import { onFiles } from "./dropped.js";
 import { selectionOf } from "./folder.js";
-import { counted, date, messageOf } from "./format.js";
+import { date, messageOf } from "./format.js";
 import { logInByKerberos, logInByKey, logInByKeyFile, logInBySso } from "./login.js";
 import { rename, transferSelected } from "./moves.js";
 import { openFile, setTag } from "./object.js";
 import { checked, grant, makePublic, otherLevels, readyMade, revoke } from "./policies.js";
+import { restoreDeleted, restoreFromSnapshot } from "./restores.js";
 import * as s3 from "./s3.js";
 import { selectedNames } from "./selection.js";
 import { put, Rejection } from "./server.js";
@@ -30,6 +31,11 @@ function report(tone, ...content) {
   const close = ["critical", "warning"].includes(tone) && html("button", { type: "button" }, "Close");
   update(activity(), html("div", { class: `notice ${tone}` }, html("div", {}, content), close));
   if (tone === "ok") timer = setTimeout(() => update(activity(), null), MESSAGE_MS);
+}
+
+/** @param {string} text */
+function progress(text) {
+  report("neutral", text);
 }
 
 function activity() {
@@ -65,7 +71,6 @@ function change(what, run, done) {
 
 /** @type {(kind: Parameters<typeof deleteSelected>[1]) => (typeof ACTIONS)[string]} */
 function deletion(kind) {
-  const progress = (/** @type {string} */ text) => report("neutral", text);
   return {
     ...change("delete", async (values) => (await deleteSelected(selectionOf(values), kind, progress)) ?? DECLINED),
     isPiecemeal: true,
@@ -181,10 +186,11 @@ const ACTIONS = {
   removeBucketPolicy: change("remove the policy", ({ bucket = "" }) => s3.request("DELETE", bucket, { policy: "" }), "Removed the policy."),
   createSnapshot: change("take the snapshot", async (values) => `Took the snapshot ${(await changeSnapshot("create", values)).name}.`),
   deleteSnapshot: change("delete the snapshot", (values) => changeSnapshot("delete", values), "Deleted the snapshot."),
-  restoreSnapshot: change("restore from the snapshot", async (values) => {
-    report("neutral", "Restoring. Keep this page open.");
-    return `Restored ${counted(Number((await changeSnapshot("restore", values)).restored), "key")}.`;
-  }),
+  restoreSnapshot: change("restore from the snapshot", async (values) => (await restoreFromSnapshot(values, progress)) ?? DECLINED),
+  restoreDeleted: {
+    ...change("restore", async (values) => (await restoreDeleted(selectionOf(values), progress)) ?? DECLINED),
+    isPiecemeal: true,
+  },
   addUser: change("add the user", async ({ user = "" }) =>
     newSecret(user, (await put("users", { change: "addUser", user: user.trim() })).secret),
   ),

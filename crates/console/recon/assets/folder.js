@@ -88,13 +88,12 @@ async function listing(bucket, query) {
   };
   const actions = (/** @type {Entry} */ row) => {
     const values = { bucket, prefix, [row.isFolder ? "folder" : "key"]: nameOf(row) };
-    return html(
-      "div",
-      { class: "actions" },
-      button("Download", "downloadSelected", values),
-      button("Rename", "rename", values),
-      button("Delete", "deleteSelected", values),
-    );
+    // With deleted objects, a listing does not tell whether a folder has any current ones.
+    const buttons =
+      withDeleted && (row.isFolder || row.isDeleted)
+        ? [button("Restore", "restoreDeleted", values)]
+        : [button("Download", "downloadSelected", values), button("Rename", "rename", values), button("Delete", "deleteSelected", values)];
+    return html("div", { class: "actions" }, buttons);
   };
   /** @type {Column<Entry>[]} */
   const columns = [
@@ -102,11 +101,15 @@ async function listing(bucket, query) {
     { ...sortable("Name", sort), cell: (row) => [link(row), row.isDeleted && [" ", badge("neutral", "Deleted")]] },
     { ...sortable("Size", sort), cell: (row) => row.bytes !== undefined && !row.isDeleted && bytes(row.bytes), isNumber: true },
     { ...sortable("Modified", sort), cell: (row) => date(row.modified), isNumber: true, isMinor: true },
-    { title: "Actions", cell: (row) => !row.isDeleted && actions(row), isNumber: true, isMinor: true },
+    { title: "Actions", cell: actions, isNumber: true, isMinor: true },
   ];
   const values = { bucket, prefix, filter };
   const forms = withDeleted
-    ? [button("Delete old versions", "deleteNoncurrent", values), button("Delete all versions", "deleteVersions", values)]
+    ? [
+        button("Restore deleted", "restoreDeleted", values),
+        button("Delete old versions", "deleteNoncurrent", values),
+        button("Delete all versions", "deleteVersions", values),
+      ]
     : [
         button("Download selected", "downloadSelected", values),
         button("Move selected", "moveSelected", values),

@@ -153,7 +153,13 @@ async function latest(bucket, key) {
 /** @type {(bucket: string, key: string) => Promise<Page>} */
 export async function objectPage(bucket, key) {
   const [current, history] = await Promise.all([
-    latest(bucket, key).catch((error) => card("Latest version", null, failed("read the object")(error))),
+    latest(bucket, key).catch((error) =>
+      card(
+        "Latest version",
+        null,
+        error.status === 404 ? empty("There is no current object of this name.") : failed("read the object")(error),
+      ),
+    ),
     versions(bucket, key).catch((error) => card("Versions", null, failed("list the versions")(error))),
   ]);
   const title = key.split("/").at(-1) || key;

@@ -269,8 +269,9 @@ export function copyHeaders(path, head, versionId) {
 
 /**
  * Makes a copy of a version the latest one.
- * @type {(path: string, versionId: string) => Promise<unknown>}
+ * @type {(path: string, versionId: string, condition?: Record<string, string>) => Promise<unknown>}
  */
-export async function restore(path, versionId) {
-  return request("PUT", path, {}, { headers: copyHeaders(path, await request("HEAD", path, { versionId }), versionId) });
+export async function restore(path, versionId, condition) {
+  const headers = copyHeaders(path, await request("HEAD", path, { versionId }), versionId);
+  return request("PUT", path, {}, { headers: { ...headers, ...condition } });
 }

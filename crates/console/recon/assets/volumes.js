@@ -3,7 +3,7 @@
 import { dataLink } from "./data.js";
 import { html } from "./dom.js";
 import { bytes, counted, date, number, percent } from "./format.js";
-import { fileContent } from "./object.js";
+import { fileContent, openFile } from "./object.js";
 import { get } from "./server.js";
 import { swatch, treemap } from "./treemap.js";
 import { rank, senderLink, verdict } from "./verdicts.js";
@@ -43,6 +43,11 @@ export function volumesLink(path, view) {
 /** @type {(query: URLSearchParams) => Promise<Page>} */
 export async function volumesPage(query) {
   const path = (query.get("path") ?? "").replace(/^\/?/, "/").replace(/\/?$/, "/");
+  // A path that was typed without a final slash may name a file.
+  const [, folder, name] = (query.get("path") ?? "").match(/^(\/?[^/]+\/[^/]+\/(?:.*\/)?)([^/]+)$/s) ?? [];
+  if (folder && name && !query.has("file") && (await openFile(path.slice(0, -1)).catch(() => null))) {
+    return volumesPage(new URLSearchParams({ path: folder, file: name }));
+  }
   const [parts, file] = [path.split("/").slice(1, -1), query.get("file")];
   const views = [
     { text: "Space", name: "", render: space, applies: true },
@@ -67,11 +72,18 @@ export async function volumesPage(query) {
     ),
     " / ",
   ]);
-  if (file) return { title: file, content: [html("p", { class: "trail" }, trail), heading(file), await fileContent(path + file)] };
+  const [volume, bucket, first, snapshot, ...below] = parts;
+  const restore = (/** @type {string} */ name) =>
+    first === ".snapshot" &&
+    snapshot !== undefined &&
+    button("Restore", "restoreSnapshot", { path: `/${volume}/${bucket}/`, name: snapshot, folder: [...below, name].join("/") });
+  if (file) {
+    return { title: file, content: [html("p", { class: "trail" }, trail), heading(file, restore(file)), await fileContent(path + file)] };
+  }
   const title = parts.length > 0 ? parts.at(-1) || "(empty)" : "Volumes";
   const content = [
     parts.length > 0 && html("p", { class: "trail" }, trail),
-    heading(title, views.length > 1 && switcher("View", choices)),
+    heading(title, restore(""), views.length > 1 && switcher("View", choices)),
     await view.render(path, query),
   ];
   return { title, content };
@@ -238,11 +250,10 @@ async function snapshots(path, query) {
   const [, volume, bucket, ...below] = path.split("/");
   const folder = below.join("/");
   const actions = (/** @type {Snapshot} */ { name }) => {
-    const restore = `Restore ${path} from ${name}? Changed keys are overwritten, and keys that the snapshot lacks stay.`;
     return html(
       "div",
       { class: "actions" },
-      button("Restore", "restoreSnapshot", { path, name, folder }, restore),
+      button("Restore", "restoreSnapshot", { path, name, folder }),
       button("Delete", "deleteSnapshot", { path, name }, `Delete the snapshot ${name} of /${volume}/${bucket}? This cannot be undone.`),
     );
   };

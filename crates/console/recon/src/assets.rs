@@ -44,6 +44,7 @@ const FILES: &[(&str, &str)] = embedded![
     "pipelines.js",
     "policies.js",
     "preview.js",
+    "restores.js",
     "roles.js",
     "s3.js",
     "selection.js",

@@ -39,7 +39,12 @@ enum Change {
     Delete {
         name: String,
     },
-    /// `folder` is empty for the whole bucket.
+    /// Lists what [`Self::Restore`] would put back.
+    Preview {
+        name: String,
+        folder: String,
+    },
+    /// `folder` is a folder or a file, or empty for the whole bucket.
     Restore {
         name: String,
         folder: String,
@@ -217,6 +222,11 @@ async fn change_snapshot(
         Change::Delete { name } => {
             ask(client.delete_snapshot(volume, bucket, &name)).await?;
             json!({})
+        }
+        Change::Preview { name, folder } => {
+            let (names, has_more) =
+                Box::pin(client.preview_snapshot_restore(volume, bucket, &name, &folder)).await?;
+            json!({ "names": names, "hasMore": has_more })
         }
         // Its duration depends on the number of keys, so it has no timeout.
         Change::Restore { name, folder } => {

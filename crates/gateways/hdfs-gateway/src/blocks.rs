@@ -178,6 +178,7 @@ impl Blocks {
             is_last_complete: true,
             ..LocatedBlocks::default()
         };
+        file.key().check_readable()?;
         if file.length() == 0 {
             return Ok(without_blocks);
         }

@@ -81,6 +81,7 @@ pub fn encode(key: Key) -> Vec<u8> {
         replication: replication.map(|it| it.encode_to_vec().into()),
         encryption: encryption.map(|it| it.info.encode_to_vec().into()),
         part_starts: encryption.map(|it| it.part_starts().to_vec()).unwrap_or_default(),
+        part_ivs: encryption.map(|it| it.part_ivs().to_vec()).unwrap_or_default(),
     };
     excerpt.encode_to_vec()
 }
@@ -133,7 +134,8 @@ pub fn decode(bytes: Bytes) -> Option<Key> {
         tags: Default::default(),
         locations: excerpt.blocks.into_iter().map(location).collect(),
         generation: excerpt.generation,
-        encryption: encryption.map(|info| Encryption::new(info, excerpt.part_starts)),
+        encryption: encryption
+            .map(|info| Encryption::new(info, excerpt.part_starts, excerpt.part_ivs)),
     })
 }
 
@@ -175,7 +177,8 @@ mod tests {
         key.summary.replication = Some(convert::replication(kind.into(), None, Some(&ec)).unwrap());
         key.metadata.insert("hsyncClientId".into(), "1".into());
         key.locations = vec![location(1), location(2)];
-        key.encryption = Some(Encryption::new(Default::default(), vec![0, 10]));
+        key.encryption =
+            Some(Encryption::new(Default::default(), vec![0, 10], vec![Bytes::new(), "iv".into()]));
         key
     }
 
@@ -191,7 +194,9 @@ mod tests {
         let changes: [fn(&mut Key); 3] = [
             |key| key.locations[0].length = u64::MAX,
             |key| key.locations[1].offset = u64::MAX,
-            |key| key.encryption = Some(Encryption::new(Default::default(), vec![0, 11])),
+            |key| {
+                key.encryption = Some(Encryption::new(Default::default(), vec![0, 11], Vec::new()))
+            },
         ];
         for change in changes {
             let mut key = key();

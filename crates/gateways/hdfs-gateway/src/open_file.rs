@@ -350,7 +350,7 @@ impl OpenFile {
         self.note(state, written)
     }
 
-    /// Makes at least `length` bytes of the file durable and visible. As in HDFS, this does nothing for a new erasure-coded file.
+    /// Makes at least `length` bytes of the file durable and visible. For a new erasure-coded file, that needs [`Self::begin_syncing`].
     pub async fn sync(
         &self,
         epoch: Option<Epoch>,
@@ -368,6 +368,21 @@ impl OpenFile {
                 .space_quota
                 .is_some_and(|quota| state.length - state.reported > quota / QUOTA_REPORTS);
         let synced = self.hsync(state, reports).await;
+        self.note(state, synced)
+    }
+
+    /// Ends the buffering of stripes, because the client has flushed. The acks of ordinary packets do not tell a flush from a bulk write,
+    /// for which a block group per ack would be too slow.
+    pub async fn begin_syncing(&self) -> Result<()> {
+        if !self.is_striped() {
+            return Ok(());
+        }
+        let state = &mut *self.state.lock().await;
+        let mut writer = state.stream.take().ok_or_else(|| self.lost())?;
+        writer.writer().sync_block_groups();
+        (state.stream, state.is_synced) = (Stream::Writing(writer), false);
+        self.is_striped.store(false, Ordering::Relaxed);
+        let synced = self.hsync(state, false).await;
         self.note(state, synced)
     }
 
@@ -417,7 +432,7 @@ impl OpenFile {
         }
     }
 
-    /// Closes the file without its client, with the data that have arrived. A new erasure-coded file has promised no durability, so its
+    /// Closes the file without its client, with the data that have arrived. An erasure-coded file that was never flushed has promised no durability, so its
     /// data are dropped.
     pub async fn revoke(&self) {
         let state = &mut *self.state.lock().await;

@@ -12,9 +12,12 @@ use hdds_proto::datanode::{
 };
 use hdds_types::BlockId;
 use prost::Message;
+use prost::encoding::fixed32;
 
 /// The `ClientVersion` that is sent with every datanode command.
 const CLIENT_VERSION: u32 = 3;
+/// The field number of `descriptionChecksum`.
+const DESCRIPTION_CHECKSUM_TAG: u32 = 1000;
 /// The block metadata key under which an erasure-coded block stores the data length of its whole
 /// group.
 pub(crate) const GROUP_LENGTH: &str = "blockGroupLen";
@@ -216,11 +219,14 @@ impl BlockCommands {
 /// A command as the message of a Raft request: length of the header, header, bulk data
 /// (`ContainerCommandRequestMessage`).
 pub fn ratis_message(header: &ContainerCommandRequestProto, data: &[u8]) -> Bytes {
-    let header_bytes = header.encoded_len();
+    let checksum = chunk_checksum::description_checksum(header);
+    let header_bytes = header.encoded_len()
+        + checksum.map_or(0, |it| fixed32::encoded_len(DESCRIPTION_CHECKSUM_TAG, &it));
     let mut message = Vec::with_capacity(4 + header_bytes + data.len());
     // A header is a few kilobytes; with its chunk list bounded by the block it fits 32 bits.
     message.put_u32(u32::try_from(header_bytes).unwrap_or(u32::MAX));
     header.encode_raw(&mut message);
+    checksum.iter().for_each(|it| fixed32::encode(DESCRIPTION_CHECKSUM_TAG, it, &mut message));
     message.extend_from_slice(data);
     message.into()
 }

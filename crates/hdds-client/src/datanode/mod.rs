@@ -214,8 +214,9 @@ impl Datanodes {
     async fn ask(
         &self,
         node: &Node,
-        request: ContainerCommandRequestProto,
+        mut request: ContainerCommandRequestProto,
     ) -> Result<ContainerCommandResponseProto, BlockError> {
+        request.description_checksum = chunk_checksum::description_checksum(&request);
         let address = self.address(node);
         let unreachable =
             |message: String| BlockError::Unreachable { node: address.clone(), message };

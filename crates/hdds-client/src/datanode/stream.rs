@@ -62,7 +62,8 @@ impl Datanodes {
 
 impl CommandStream {
     /// Queues a command. A failure of the stream is reported by [`Self::response`].
-    pub fn send(&self, request: Request) {
+    pub fn send(&self, mut request: Request) {
+        request.description_checksum = chunk_checksum::description_checksum(&request);
         let _ = self.requests.send(request);
     }
 

@@ -87,7 +87,7 @@ impl ContainerStore {
     ///
     /// # Errors
     /// The container takes no writes; `INVALID_WRITE_SIZE`; `CHUNK_FILE_INCONSISTENCY` when bytes
-    /// before it are missing; `CHECKSUM_MISMATCH` if checked; I/O failed.
+    /// before it are missing; I/O failed. The caller has verified the checksums.
     pub fn write_chunk(&self, container: &Container, write: &ChunkWrite) -> Result<(), StoreError> {
         self.write_with(container, write, |data| {
             self.put_bytes(
@@ -131,14 +131,6 @@ impl ContainerStore {
                     data.len()
                 ),
             ));
-        }
-        if self.settings.verify_on_write {
-            chunk_checksum::verify(&info.checksum_data, 0, data).map_err(|error| {
-                StoreError::new(
-                    Code::ChecksumMismatch,
-                    format!("chunk {}: {error}", info.chunk_name),
-                )
-            })?;
         }
         self.ensure_on_disk(container)?;
         container.count_write(info.len, || put(data))

@@ -69,8 +69,6 @@ pub struct StoreSettings {
     /// `ozonide.datanode.direct.io.min.size`, 512 KB: pieces of block files from this size on are written
     /// and read past the page cache, in bytes; 0: none.
     pub direct_bytes_min: u64,
-    /// `hdds.datanode.chunk.data.validation.check`, false: verify checksums of what is written.
-    pub verify_on_write: bool,
     /// `hdds.container.checksum.verification.enabled`, true: do not load a container whose
     /// descriptor fails its checksum.
     pub verify_descriptors: bool,
@@ -108,7 +106,6 @@ impl StoreSettings {
             sync_chunks: true,
             has_logs_in_metadata: false,
             direct_bytes_min: 512 << 10,
-            verify_on_write: false,
             verify_descriptors: true,
             reserved_fraction: 0.0001,
             min_free_bytes: 0,
@@ -156,8 +153,6 @@ impl StoreSettings {
             sync_chunks: conf.boolean("hdds.container.chunk.write.sync", default.sync_chunks)?,
             direct_bytes_min: conf
                 .size("ozonide.datanode.direct.io.min.size", default.direct_bytes_min)?,
-            verify_on_write: conf
-                .boolean("hdds.datanode.chunk.data.validation.check", default.verify_on_write)?,
             verify_descriptors: conf.boolean(
                 "hdds.container.checksum.verification.enabled",
                 default.verify_descriptors,

@@ -49,7 +49,6 @@ impl Node {
             container_bytes_max: 1 << 20,
             sync_chunks: false,
             direct_bytes_min: 512 << 10,
-            verify_on_write: true,
             verify_descriptors: true,
             reserved_fraction: 0.0001,
             min_free_bytes: 0,
@@ -190,10 +189,6 @@ fn chunks_follow_each_other_and_may_repeat_but_not_leave_a_gap() {
     short.info.len = 6;
     let error = store.write_chunk(&container, &short).unwrap_err();
     assert_eq!(error.code, Code::InvalidWriteSize);
-    let mut wrong = chunk(2, 0, b"hello");
-    wrong.data = Bytes::from_static(b"hellO");
-    let error = store.write_chunk(&container, &wrong).unwrap_err();
-    assert_eq!(error.code, Code::ChecksumMismatch);
     store.write_chunk(&container, &chunk(3, 0, b"")).unwrap();
 }
 

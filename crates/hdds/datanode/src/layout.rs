@@ -22,6 +22,11 @@ const LAYOUT_FIRST: u32 = 0;
 /// `DATANODE_SCHEMA_V3`: disks have a database.
 const LAYOUT_SHARED_DATABASE: u32 = 4;
 
+const NODE_TYPE: &str = "DATANODE";
+/// The node type of a datanode that may have packs. Java Ozone does not start with it, and shows it in its error. A higher layout version
+/// would also stop the release that an upgrade may be rolled back to.
+const NODE_TYPE_WITH_PACKS: &str = "DATANODE_WITH_PACKS_RUN_ozone_repair_datanode_unpack";
+
 /// Evidence from which the layout version is inferred if the `VERSION` file is missing or corrupt.
 #[derive(Debug)]
 pub struct LayoutHints<'a> {
@@ -107,6 +112,21 @@ fn store(metadata: &Path, cluster_id: &str, layout: u32) -> anyhow::Result<()> {
     write(&path, stored?.unwrap_or_default(), cluster_id, layout)
 }
 
+/// Records whether the volumes may have packs, which a Java datanode would take for missing blocks.
+///
+/// # Errors
+/// I/O failed.
+pub fn set_has_packs(metadata: &Path, has_packs: bool) -> anyhow::Result<()> {
+    let (path, kind) = (file(metadata), if has_packs { NODE_TYPE_WITH_PACKS } else { NODE_TYPE });
+    let mut pairs =
+        properties::read(&path)?.with_context(|| format!("{} is missing", path.display()))?;
+    if pairs.insert("nodeType".to_owned(), kind.to_owned()).as_deref() != Some(kind) {
+        properties::write(&path, &pairs)
+            .with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    Ok(())
+}
+
 fn file(metadata: &Path) -> PathBuf {
     metadata.join("dnlayoutversion/VERSION")
 }
@@ -119,7 +139,7 @@ fn write(
 ) -> anyhow::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     pairs.entry("cTime".to_owned()).or_insert_with(|| now.to_string());
-    pairs.insert("nodeType".to_owned(), "DATANODE".to_owned());
+    pairs.entry("nodeType".to_owned()).or_insert_with(|| NODE_TYPE.to_owned());
     pairs.insert("clusterID".to_owned(), cluster_id.to_owned());
     pairs.insert("layoutVersion".to_owned(), layout.to_string());
     properties::write(path, &pairs).with_context(|| format!("failed to write {}", path.display()))

@@ -56,7 +56,8 @@ pub fn unpack(conf: &Configuration, mut report: impl FnMut(Unpacked)) -> anyhow:
         let blocks = store.unpack(&container)?;
         report(Unpacked { id: container.id(), blocks });
     }
-    Ok(store.close()?)
+    store.close()?;
+    layout::set_has_packs(&settings.metadata, false)
 }
 
 /// The cluster and the datanode that disks belong to.

@@ -430,6 +430,22 @@ fn read_one(
 ) -> Result<Read, Failure> {
     rights::check(&Operation::Ozone(kind), request, ns, caller)?;
     let name = kind.as_str_name();
+    let checked = |read: Read, args: &om_proto::KeyArgs, reply: &mut OmResponse| {
+        let check = |key: &mut KeyInfo| {
+            crate::rules::server_side_encryption::check_read(request, args, key)
+        };
+        match keys_in(reply).into_iter().try_for_each(check) {
+            Ok(()) => Ok(read),
+            Err(error) => {
+                (
+                    reply.lookup_key_response,
+                    reply.get_key_info_response,
+                    reply.lookup_file_response,
+                ) = (None, None, None);
+                Err(Failure::from(error))
+            }
+        }
+    };
     match kind {
         Type::InfoVolume => {
             volume::info::read(body(request.info_volume_request.as_deref(), name)?, ns, reply)
@@ -446,11 +462,13 @@ fn read_one(
         }
         Type::LookupKey => {
             let body = body(request.lookup_key_request.as_deref(), name)?;
-            key::lookup::read(body, ns, reply, old_clients::is_old(request))
+            let read = key::lookup::read(body, ns, reply, old_clients::is_old(request))?;
+            checked(read, &body.key_args, reply)
         }
         Type::GetKeyInfo => {
             let body = body(request.get_key_info_request.as_deref(), name)?;
-            key::info::read(body, request, ns, caller, reply)
+            let read = key::info::read(body, request, ns, caller, reply)?;
+            checked(read, &body.key_args, reply)
         }
         Type::ListKeys => {
             let body = body(request.list_keys_request.as_deref(), name)?;
@@ -473,7 +491,8 @@ fn read_one(
         ),
         Type::LookupFile => {
             let body = body(request.lookup_file_request.as_deref(), name)?;
-            file::lookup::read(body, ns, reply, old_clients::is_old(request))
+            let read = file::lookup::read(body, ns, reply, old_clients::is_old(request))?;
+            checked(read, &body.key_args, reply)
         }
         Type::ListStatus => {
             let body = body(request.list_status_request.as_deref(), name)?;

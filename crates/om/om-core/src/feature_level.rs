@@ -25,8 +25,11 @@ impl FeatureLevel {
     /// Users of one account, stored guards, named policies and groups, and the roots of snapshots. A transaction that widens the permissions of a key
     /// without declaring it is rejected.
     pub const ACCOUNT: Self = Self(6);
-    /// A removed user stays locked out, key files can be revoked, and a cancelled delegation token cannot be renewed.
+    /// A removed user stays locked out, key files can be revoked, and a cancelled delegation token cannot be renewed. Encrypted parts have
+    /// IVs of their own, and a new erasure-coded file can be synced.
     pub const REVOCATIONS: Self = Self(7);
+    /// The level of the release from which a rolling upgrade starts, and to which it can be rolled back.
+    pub const PREVIOUS: Self = Self::ACCOUNT;
     /// The highest level that this release applies.
     pub const CURRENT: Self = Self::REVOCATIONS;
 

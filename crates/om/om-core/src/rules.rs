@@ -30,6 +30,7 @@ pub mod references;
 pub mod request_type;
 pub mod reserved;
 pub mod rights;
+pub(crate) mod server_side_encryption;
 mod settings;
 pub(crate) mod settlement;
 pub mod snapshots;

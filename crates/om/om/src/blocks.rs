@@ -376,6 +376,7 @@ impl BlockPool {
             token: None,
             pipeline: None,
             part_number: Some(0),
+            part_iv: None,
         })
     }
 }

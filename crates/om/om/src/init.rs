@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use futures_util::future::BoxFuture;
 use hdds_client::scm::ScmBlockClient;
 use hdds_client::security::{SecuritySettings, Service};
+use om_core::FeatureLevel;
 pub(crate) use om_core::command::server::finalize::LAYOUT_VERSION;
 use om_core::tables;
 use ozone_config::Configuration;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 use crate::archive::{DEFAULT_MARK, archives_by_default};
 use crate::ids::now_ms;
 use crate::settings::Settings;
+use crate::upgrade::java_guard;
 use crate::users;
 
 /// What `om --init` did.
@@ -32,6 +34,9 @@ pub struct Initialized {
     pub is_new: bool,
 }
 
+/// The `VERSION` key for [`Version::release_level`]. Java Ozone ignores it.
+const RELEASE_LEVEL: &str = "ozonideReleaseLevel";
+
 /// The contents of `om/current/VERSION`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Version {
@@ -41,6 +46,8 @@ pub struct Version {
     pub om_id: String,
     /// The layout version of the OM's directory.
     pub layout: u32,
+    /// The highest feature level of the newest release that has run on the directory, if it has recorded that.
+    pub release_level: FeatureLevel,
 }
 
 /// Asks SCM for the cluster and writes `om/current/VERSION`. A directory that belongs to the same
@@ -112,6 +119,7 @@ fn new_version(
         ("omUuid", Uuid::new_v4().to_string()),
         ("nodeId", settings.node.clone()),
         ("layoutVersion", layout.to_string()),
+        (RELEASE_LEVEL, FeatureLevel::CURRENT.to_string()),
     ];
     let mark = archives.then(|| (DEFAULT_MARK, "true".to_owned()));
     pairs.into_iter().chain(mark).map(|(key, value)| (key.to_owned(), value)).collect()
@@ -194,7 +202,9 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
         bail!("{} does not belong to an Ozone Manager", path.display());
     }
     let layout: u32 = match pairs.get("layoutVersion") {
-        Some(text) => text.parse().with_context(|| format!("layoutVersion {text:?}"))?,
+        Some(text) => {
+            java_guard::layout(text.parse().with_context(|| format!("layoutVersion {text:?}"))?)
+        }
         None => 0,
     };
     if layout > LAYOUT_VERSION {
@@ -211,7 +221,13 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
             settings.node
         );
     }
-    Ok(Some(Version { cluster_id: field("clusterID")?, om_id: field("omUuid")?, layout }))
+    let release_level = FeatureLevel::from_number(value(&pairs, RELEASE_LEVEL).unwrap_or(0));
+    Ok(Some(Version {
+        cluster_id: field("clusterID")?,
+        om_id: field("omUuid")?,
+        layout,
+        release_level,
+    }))
 }
 
 /// Writes the layout version that an upgrade ends with.
@@ -219,10 +235,22 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
 /// # Errors
 /// The file is gone, or cannot be written.
 pub(crate) fn set_layout_version(directory: &Path, layout: u32) -> anyhow::Result<()> {
+    edit(directory, "layoutVersion", |stored| java_guard::with_layout(stored, layout))
+}
+
+/// Records that this release has run on the directory.
+///
+/// # Errors
+/// The file is gone, or cannot be written.
+pub(crate) fn record_release(directory: &Path) -> anyhow::Result<()> {
+    edit(directory, RELEASE_LEVEL, |_| FeatureLevel::CURRENT.number())
+}
+
+fn edit(directory: &Path, key: &str, change: impl FnOnce(u32) -> u32) -> anyhow::Result<()> {
     let path = version_path(directory);
     let mut pairs = properties::read(&path)?
         .with_context(|| format!("{} is missing; run `ozone om --init`", path.display()))?;
-    pairs.insert("layoutVersion".to_owned(), layout.to_string());
+    pairs.insert(key.to_owned(), change(value(&pairs, key).unwrap_or(0)).to_string());
     properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))
 }
 

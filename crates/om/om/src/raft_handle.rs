@@ -65,8 +65,9 @@ impl ReadLease {
     pub fn of(request: &OmRequest) -> Self {
         let hint = request.read_consistency_hint.as_ref();
         match hint.and_then(|it| it.local_lease_context.as_ref()?.lease_time_ms) {
-            Some(0) => Self::Declined,
-            _ => Self::Accepted,
+            Some(1..) => Self::Accepted,
+            // A client that says nothing, such as Java's, would not notice a pause.
+            Some(0) | None => Self::Declined,
         }
     }
 }

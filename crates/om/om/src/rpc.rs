@@ -500,7 +500,8 @@ impl Service {
             }
             Type::FinalizeUpgradeProgress => {
                 let body = request.finalize_upgrade_progress_request.as_deref().cloned();
-                let report = self.upgrade.finalization.report(&body.unwrap_or_default());
+                let is_rising = self.raft.levels.awaits_members();
+                let report = self.upgrade.finalization.report(&body.unwrap_or_default(), is_rising);
                 report.map(|status| {
                     let response = FinalizeUpgradeProgressResponse { status };
                     reply.finalize_upgrade_progress_response = Some(Box::new(response));

@@ -284,9 +284,20 @@ impl Om {
         self.archiving.1.await?;
         let tables = self.service.tables.clone();
         let (buffer, tables) = (tables.buffer.clone(), tables.current.get());
-        let stop = move || buffer.stop().and_then(|()| om_core::parts::export(&**tables.store()));
-        tasks::spawn_blocking(stop).await??;
-        Ok(())
+        let settings = self.service.settings.clone();
+        let stop = move || {
+            buffer.stop().and_then(|()| om_core::parts::export(&**tables.store()))?;
+            let now_ms = settings.clock.now().earliest_ms();
+            if let Some(data) =
+                crate::upgrade::java_guard::lift(&settings.directory, &tables, now_ms)?
+            {
+                tracing::info!(
+                    "Java Ozone must not start on this directory (docs/deploy/migrate.md). {data}"
+                );
+            }
+            Ok(())
+        };
+        tasks::spawn_blocking(stop).await?
     }
 }
 

@@ -386,6 +386,7 @@ fn rules(
         acls_enforced: authorization.is_enforced,
         authorizer: authorization.authorizer.clone(),
         key_provider,
+        part_ivs: conf.boolean("ozone.om.mpu.part.encryption.iv.enabled", default.part_ivs)?,
         hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
             && conf.boolean("ozone.hbase.enhancements.allowed", false)?,
         lease_soft_limit_ms: milliseconds(conf, "ozone.om.lease.soft.limit", 60)?,

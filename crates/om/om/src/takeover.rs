@@ -72,7 +72,17 @@ pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>)
         Some(stamp) => Some(Agreed::from_stamp(stamp).ok_or("a request of a newer feature level")?),
         None => None,
     };
-    command::unserved(&request).map_or_else(|| Ok((request, agreed)), Err)
+    if let Some(what) = command::unserved(&request) {
+        return Err(what);
+    }
+    // Decoding drops unknown fields, and any of them may change what Java Ozone does with the request.
+    if agreed.is_none() && request.encoded_len() < log_data.len() {
+        return Err(format!(
+            "{} with a field of a later Java Ozone",
+            request.cmd_type().as_str_name()
+        ));
+    }
+    Ok((request, agreed))
 }
 
 /// Names an entry that stops this Ozone Manager.
@@ -88,6 +98,27 @@ mod tests {
     use om_proto::Type;
 
     use super::*;
+
+    #[test]
+    fn an_entry_of_java_with_a_condition_or_a_field_that_apply_would_ignore_is_not_served() {
+        let mut delete = OmRequest { cmd_type: Type::DeleteKey.into(), ..OmRequest::default() };
+        let mut body = om_proto::DeleteKeyRequest::default();
+        delete.delete_key_request = Some(body.clone().into());
+        assert!(served(&delete.encode_to_vec()).is_ok());
+        body.key_args.expected_e_tag = Some("other".to_owned());
+        delete.delete_key_request = Some(body.into());
+        assert_eq!(served(&delete.encode_to_vec()).unwrap_err(), "DeleteKey with an expected ETag");
+
+        // `OMRequest.deleteKeysRequest.deleteKeys.entries`, with one empty entry.
+        let mut entry =
+            OmRequest { cmd_type: Type::DeleteKeys.into(), ..OmRequest::default() }.encode_to_vec();
+        prost::encoding::bytes::encode(
+            38,
+            &b"\x0a\x06\x0a\x00\x12\x00\x2a\x00".to_vec(),
+            &mut entry,
+        );
+        assert_eq!(served(&entry).unwrap_err(), "DeleteKeys with a field of a later Java Ozone");
+    }
 
     #[test]
     fn what_java_carries_out_and_this_one_cannot_is_named_and_what_both_reject_passes() {

@@ -130,7 +130,11 @@ fn args(key: &str) -> KeyArgs {
 fn create_key(key: &str, size: u64) -> OmRequest {
     let key_args = KeyArgs { data_size: Some(size), ..args(key) };
     OmRequest {
-        create_key_request: Some(Box::new(CreateKeyRequest { key_args, client_id: None })),
+        create_key_request: Some(Box::new(CreateKeyRequest {
+            key_args,
+            client_id: None,
+            ..Default::default()
+        })),
         ..kind(Type::CreateKey)
     }
 }
@@ -613,7 +617,11 @@ async fn a_stopped_manager_leaves_all_parts_of_an_upload_where_java_finds_them()
                 data_size: Some(count),
                 ..args("key")
             };
-            let body = CreateKeyRequest { key_args: key_args.clone(), client_id: None };
+            let body = CreateKeyRequest {
+                key_args: key_args.clone(),
+                client_id: None,
+                ..Default::default()
+            };
             let create =
                 OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) };
             let client_id = client.ok(create).await.create_key_response.unwrap().id();

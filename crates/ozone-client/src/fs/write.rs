@@ -231,7 +231,7 @@ impl OzoneFileSystem {
         }
         let time = key.summary.modification_time;
         let mut writer = self.client.rewrite_key(&key, wanted).await?;
-        let mut reader = self.client.verifying().read(key, 0, length).await?;
+        let mut reader = self.client.verifying().read_with_ciphertext(key, 0, length).await?;
         while let Some(piece) = reader.next().await? {
             writer.write(piece).await?;
         }

@@ -2,7 +2,8 @@
 //! for those who may use the key of the bucket (`OzoneKMSUtil`).
 //!
 //! The cipher is what Java calls `AES/CTR/NoPadding`: stored bytes are as many as those in clear, and
-//! reading may begin anywhere. The parts of an upload are encrypted one by one, each from its beginning.
+//! reading may begin anywhere. The parts of an upload are encrypted one by one, each from its beginning,
+//! and with an IV of their own unless an older client has written them.
 
 use aes::cipher::{KeyIvInit, StreamCipher, StreamCipherSeek};
 use aes::{Aes128, Aes192, Aes256};
@@ -22,12 +23,25 @@ pub struct Encryption {
     /// For each block, the offset in the key at which its multipart part begins, in bytes. All are
     /// 0 for a key without parts.
     pub(super) part_starts: Vec<u64>,
+    /// For each block, the IV of its part, or an empty one for that of the key.
+    pub(super) part_ivs: Vec<Bytes>,
 }
 
 impl Encryption {
     #[doc(hidden)]
-    pub fn new(info: FileEncryptionInfoProto, part_starts: Vec<u64>) -> Self {
-        Self { info, part_starts }
+    pub fn new(info: FileEncryptionInfoProto, part_starts: Vec<u64>, part_ivs: Vec<Bytes>) -> Self {
+        Self { info, part_starts, part_ivs }
+    }
+
+    #[doc(hidden)]
+    pub fn part_ivs(&self) -> &[Bytes] {
+        &self.part_ivs
+    }
+
+    /// The IV of a block, and the offset in the key at which its key stream begins.
+    pub(super) fn stream_of(&self, block: usize) -> (&[u8], u64) {
+        let iv = self.part_ivs.get(block).filter(|iv| !iv.is_empty()).unwrap_or(&self.info.iv);
+        (iv, self.part_starts.get(block).copied().unwrap_or(0))
     }
 
     #[doc(hidden)]
@@ -45,14 +59,21 @@ pub(super) enum Cipher {
 
 impl Cipher {
     /// Creates AES-128, AES-192 or AES-256, depending on the length of the data key.
-    fn new(key: &DataKey, iv: &[u8]) -> Option<Self> {
+    pub(super) fn new(key: &DataKey, iv: &[u8]) -> Result<Self, ClientError> {
         let key = key.0.as_slice();
-        match key.len() {
+        let cipher = match key.len() {
             16 => Ctr128BE::new_from_slices(key, iv).ok().map(Self::Aes128),
             24 => Ctr128BE::new_from_slices(key, iv).ok().map(Self::Aes192),
             32 => Ctr128BE::new_from_slices(key, iv).ok().map(Self::Aes256),
             _ => None,
-        }
+        };
+        cipher.ok_or_else(|| {
+            ClientError::Invalid(format!(
+                "invalid data encryption key: it has {} bytes and its IV {}; AES requires 16, 24 or 32, and 16",
+                key.len(),
+                iv.len()
+            ))
+        })
     }
 
     /// Seeks to a byte offset in the key stream.
@@ -77,15 +98,15 @@ impl Cipher {
 }
 
 impl OzoneClient {
-    /// Has the KMS decrypt a key's data key, and returns the cipher positioned at offset 0.
+    /// Has the KMS decrypt a key's data key.
     ///
     /// # Errors
     /// The KMS denies this user, is unreachable or is not configured, or the cipher suite or
     /// protocol version is unsupported.
-    pub(super) async fn cipher(
+    pub(super) async fn data_key(
         &self,
         info: &FileEncryptionInfoProto,
-    ) -> Result<Cipher, ClientError> {
+    ) -> Result<DataKey, ClientError> {
         if info.crypto_protocol_version() != CryptoProtocolVersionProto::EncryptionZones {
             let text = format!(
                 "Client does not support specified CryptoProtocolVersion {}",
@@ -103,15 +124,7 @@ impl OzoneClient {
             iv: info.iv.to_vec(),
             material: info.key.to_vec(),
         };
-        let key = self.key_provider().await?.acting_for(&self.user).decrypt(&encrypted).await?;
-        Cipher::new(&key, &info.iv).ok_or_else(|| {
-            let text = format!(
-                "invalid data encryption key: it has {} bytes and its IV {}; AES requires 16, 24 or 32, and 16",
-                key.0.len(),
-                info.iv.len()
-            );
-            ClientError::Invalid(text)
-        })
+        Ok(self.key_provider().await?.acting_for(&self.user).decrypt(&encrypted).await?)
     }
 
     /// Returns the client of the KMS that the Ozone Manager names, or else of the configured one
@@ -203,7 +216,7 @@ mod tests {
     #[test]
     fn keys_and_ivs_of_other_lengths_are_rejected() {
         for (key, iv) in [(8, 16), (16, 12), (0, 16), (64, 16)] {
-            assert!(Cipher::new(&DataKey(vec![1; key]), &vec![1; iv]).is_none());
+            assert!(Cipher::new(&DataKey(vec![1; key]), &vec![1; iv]).is_err());
         }
     }
 }

@@ -69,12 +69,15 @@ impl Key {
         let omitted = self.locations[..*blocks.start()].iter().map(|it| it.length).sum();
         let locations = self.locations[blocks.clone()].iter().cloned();
         let encryption = self.encryption.as_ref().map(|encryption| {
-            let starts = encryption.part_starts.get(blocks).unwrap_or_default();
-            Encryption::new(encryption.info.clone(), [&[0], starts].concat())
+            let starts = encryption.part_starts.get(blocks.clone()).unwrap_or_default();
+            let ivs = encryption.part_ivs.get(blocks).unwrap_or_default();
+            let ivs = [&[bytes::Bytes::new()], ivs].concat();
+            Encryption::new(encryption.info.clone(), [&[0], starts].concat(), ivs)
         });
         let is_needed = |name: &str| {
             gdpr::INTERNAL.contains(&name)
                 || [VERSION_ID, GROWTH].contains(&name)
+                || om_proto::object::OF_ENCRYPTED.contains(&name)
                 || open_file::names_writer(name)
         };
         let metadata = self.metadata.iter().filter(|(name, _)| is_needed(name));

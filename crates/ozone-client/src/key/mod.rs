@@ -123,10 +123,11 @@ impl KeySummary {
 impl Key {
     fn from_wire(info: KeyInfo) -> Self {
         let newest = info.key_location_list.last();
-        let encryption = info
-            .file_encryption_info
-            .map(|file| Encryption { info: file, part_starts: part_starts(newest) });
         let locations = newest.map(|list| &list.key_locations[..]).unwrap_or_default();
+        let encryption = info.file_encryption_info.map(|file| {
+            let ivs = locations.iter().map(|block| block.part_iv.clone().unwrap_or_default());
+            Encryption::new(file, part_starts(newest), ivs.collect())
+        });
         let mut metadata = metadata(info.metadata);
         let omitted = extent::omitted_blocks(&mut metadata);
         let locations = omitted.into_iter().chain(locations.iter().map(location)).collect();
@@ -260,6 +261,7 @@ impl OzoneClient {
             head_op: Some(extent == Extent::Nothing),
             force_update_container_cache_from_scm: Some(refresh),
             version_id,
+            knows_encryption: Some(true),
             ..key_args(volume, bucket, key)
         };
         let get = GetKeyInfoRequest { key_args: args, assume_s3_context: Some(false) };

@@ -385,6 +385,11 @@ impl OpenKey {
             && !matches!(self.secret, Secret::Gdpr(_))
     }
 
+    /// Lets a new erasure-coded file be synced. The OM merges its block groups from the first hsync on.
+    pub fn sync_block_groups(&mut self) {
+        self.is_merged = true;
+    }
+
     /// Keeps the commits of such a writer short: of the earlier groups, the OM needs only the length. Returns how many fewer they list.
     fn forget_reported_groups(&mut self) -> usize {
         let count = self.done.len().saturating_sub(LISTED_GROUPS_MAX);
@@ -715,6 +720,7 @@ pub(super) fn wire(block: BlockId, length: u64) -> KeyLocation {
         token: None,
         pipeline: None,
         part_number: Some(0),
+        part_iv: None,
     }
 }
 

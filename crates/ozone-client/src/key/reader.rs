@@ -72,7 +72,7 @@ enum Secret {
     /// The data is decrypted with the key's GDPR secret.
     Gdpr(Box<Decryptor>),
     /// The data is decrypted with the data key of an encrypted bucket.
-    Bucket(Box<Cipher>),
+    Bucket(hadoop_kms::DataKey),
 }
 
 impl OzoneClient {
@@ -97,13 +97,26 @@ impl OzoneClient {
     ///
     /// # Errors
     /// The data key of an encrypted key is unavailable, a partial range of a GDPR key is
-    /// requested, or the key's blocks add up to less than its size.
+    /// requested, the key has S3 server-side encryption, or its blocks add up to less than its size.
     pub async fn read(&self, key: Key, offset: u64, length: u64) -> Result<KeyReader, ClientError> {
+        key.check_readable()?;
+        self.read_with_ciphertext(key, offset, length).await
+    }
+
+    /// As [`Self::read`], but an object with S3 server-side encryption yields its ciphertext. That is for the S3 gateway, and for a copy
+    /// that keeps the object's properties.
+    ///
+    /// # Errors
+    /// See [`Self::read`].
+    pub async fn read_with_ciphertext(
+        &self,
+        key: Key,
+        offset: u64,
+        length: u64,
+    ) -> Result<KeyReader, ClientError> {
         key.check_blocks(offset, length)?;
         let secret = match &key.encryption {
-            Some(encryption) => {
-                Secret::Bucket(Box::new(Box::pin(self.cipher(&encryption.info)).await?))
-            }
+            Some(encryption) => Secret::Bucket(Box::pin(self.data_key(&encryption.info)).await?),
             None => {
                 gdpr::decryptor(&key.metadata)?.map(Box::new).map_or(Secret::None, Secret::Gdpr)
             }
@@ -139,6 +152,19 @@ impl OzoneClient {
 }
 
 impl Key {
+    /// Checks that the key's stored bytes are its data, or that this client can decrypt them.
+    ///
+    /// # Errors
+    /// It has S3 server-side encryption.
+    pub fn check_readable(&self) -> Result<(), ClientError> {
+        if !om_proto::object::is_encrypted(self.metadata.keys()) {
+            return Ok(());
+        }
+        let KeySummary { volume, bucket, name, .. } = &self.summary;
+        let reason = om_proto::rejections::ENCRYPTED;
+        Err(ClientError::Invalid(format!("failed to read /{volume}/{bucket}/{name}: {reason}")))
+    }
+
     /// Rejects a read of a closed key that lacks blocks. It is unknown which ones, so no offset can be trusted.
     pub(super) fn check_blocks(&self, offset: u64, length: u64) -> Result<(), ClientError> {
         let KeySummary { volume, bucket, name, data_size, .. } = &self.summary;
@@ -224,10 +250,15 @@ impl KeyReader {
             let piece = self.stored().await?;
             match &mut self.secret {
                 Secret::None => return Ok(piece.map(|piece| piece.bytes)),
-                Secret::Bucket(cipher) => {
+                Secret::Bucket(data_key) => {
                     let Some(piece) = piece else { return Ok(None) };
-                    let parts = self.key.encryption.as_ref().map(|how| how.part_starts.as_slice());
-                    let start = parts.unwrap_or_default().get(piece.block).copied().unwrap_or(0);
+                    let encryption = self
+                        .key
+                        .encryption
+                        .as_ref()
+                        .ok_or(ClientError::Malformed("fileEncryptionInfo"))?;
+                    let (iv, start) = encryption.stream_of(piece.block);
+                    let mut cipher = Cipher::new(data_key, iv)?;
                     cipher.seek(piece.position - start);
                     return Ok(Some(cipher.apply(piece.bytes)));
                 }

@@ -367,6 +367,13 @@ impl KeyWriter {
         }
     }
 
+    /// Makes [`Self::hsync`] work for a new erasure-coded file that has a lease. Each call then ends a block group, which is slow.
+    pub fn sync_block_groups(&mut self) {
+        if let State::Open(key) = &mut self.0 {
+            key.sync_block_groups();
+        }
+    }
+
     /// Gives the hint of [`NewKey::size`] to a key that was opened without it.
     pub(crate) fn expecting(mut self, size: u64) -> Self {
         if let State::Open(key) = &mut self.0 {

@@ -34,13 +34,12 @@ struct Contact {
 }
 
 impl Contacts {
-    /// Makes an encoded request decline the lease, unless `node` has served a recent one.
+    /// Makes an encoded request accept the lease if `node` has served a recent one, and decline it otherwise.
     pub fn guard(&self, node: &str, now: Instant, request: Bytes) -> Bytes {
-        if self.rules_out_pause(node, now) {
-            return request;
-        }
+        let lease_time_ms =
+            Some(if self.rules_out_pause(node, now) { GAP_MAX.as_millis() as u64 } else { 0 });
         // Protobuf merges the appended field into the request's hint. Java Ozone reads the context only for the consistency LOCAL_LEASE.
-        let context = LocalLeaseContext { log_limit: None, lease_time_ms: Some(0) };
+        let context = LocalLeaseContext { log_limit: None, lease_time_ms };
         let hint =
             ReadConsistencyHint { read_consistency: None, local_lease_context: Some(context) };
         let mut request = request.to_vec();
@@ -88,7 +87,7 @@ mod tests {
             let sent = contacts.guard(node, start + after, request.encoded().into());
             let hint = OmRequest::decoded(&sent).unwrap().read_consistency_hint.unwrap();
             assert_eq!(hint.read_consistency(), consistency);
-            hint.local_lease_context.is_none()
+            hint.local_lease_context.unwrap().lease_time_ms != Some(0)
         };
         assert!(!accepts("om1", Duration::ZERO));
         contacts.note_served("om1", start);

@@ -180,6 +180,7 @@ impl OmClient {
     #[must_use]
     pub fn for_signed_text(&self, id: &str, text: &str, signature: &str) -> Self {
         self.for_s3(S3Authentication {
+            s3_action: None,
             access_id: Some(id.to_owned()),
             string_to_sign: Some(text.to_owned()),
             signature: Some(signature.to_owned()),

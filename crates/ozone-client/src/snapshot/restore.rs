@@ -78,6 +78,26 @@ impl OzoneClient {
         self.restore(query, extraneous).await
     }
 
+    /// The first names that [`Self::restore_snapshot_literal`] would put back, and whether there are more. It changes nothing.
+    ///
+    /// # Errors
+    /// As for the restore.
+    pub async fn preview_snapshot_restore(
+        &self,
+        volume: &str,
+        bucket: &str,
+        snapshot: &str,
+        path: &str,
+    ) -> Result<(Vec<String>, bool), ClientError> {
+        let mut query = PlanRestore::new(volume, bucket, snapshot, path);
+        query.is_literal = true;
+        let mut run = Run { client: self, query, session: 0, summary: RestoreSummary::default() };
+        run.begin().await?;
+        let plan = run.plan().await;
+        run.end().await;
+        plan.map(|plan| (plan.steps.into_iter().map(|step| step.name).collect(), plan.has_more))
+    }
+
     async fn restore(
         &self,
         mut query: PlanRestore,

@@ -159,6 +159,7 @@ fn link(id: &str, secret: &str, days: i64) -> S3Authentication {
     );
     let signature = Some(hex::encode(SigningKey::derive(secret, &day, "here", "s3").sign(&text)));
     S3Authentication {
+        s3_action: None,
         access_id: Some(id.to_owned()),
         string_to_sign: Some(text),
         signature,

@@ -54,7 +54,8 @@ async fn hsync_and_die(client: &OzoneClient, create: Type, bucket: &str, key: &s
         let created = client.om().submit(request).await.unwrap().create_file_response.unwrap();
         (created.id, created.key_info)
     } else {
-        let key = CreateKeyRequest { key_args: args.clone(), client_id: None };
+        let key =
+            CreateKeyRequest { key_args: args.clone(), client_id: None, ..Default::default() };
         request.create_key_request = Some(Box::new(key));
         let created = client.om().submit(request).await.unwrap().create_key_response.unwrap();
         (created.id, created.key_info)

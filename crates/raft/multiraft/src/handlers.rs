@@ -12,6 +12,7 @@ use ratis::server::admin_service::AdminReply;
 use ratis::server::peer_service::PeerReply;
 use ratis::server::{AdminHandler, Answer, ClientHandler, PeerHandler, Submitted};
 use ratis_core::PeerId;
+use ratis_proto::common::log_entry_proto::LogEntryBody;
 use ratis_proto::common::state_machine_log_entry_proto::Type as EntryKind;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, CommitInfoProto, GroupInfoReplyProto,
@@ -291,6 +292,18 @@ impl PeerHandler for Engine {
 
     fn append(&self, request: AppendEntriesRequestProto) -> PeerReply<AppendEntriesReplyProto> {
         let header = request.server_request.clone();
+        if !request.entries.is_empty()
+            && let Ok(group) = self.group_of(header.as_ref())
+            && let Err(error) =
+                request.entries.iter().try_for_each(|entry| match &entry.log_entry_body {
+                    Some(LogEntryBody::StateMachineLogEntry(it)) => {
+                        group.machine.verify_received(it)
+                    }
+                    _ => Ok(()),
+                })
+        {
+            return future::ready(Err(Exception::io(error.message))).boxed();
+        }
         self.peer_request(header.as_ref(), |sink| PeerRequest::Append(request, sink))
     }
 

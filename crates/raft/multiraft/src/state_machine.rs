@@ -102,6 +102,15 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
+    /// Verifies an entry that a follower has received, before Raft sees it. It does not run on the group's threads, and must not block.
+    ///
+    /// # Errors
+    /// The entry was corrupted in transit. The append request fails, and the leader sends it again.
+    fn verify_received(&self, entry: &StateMachineLogEntryProto) -> Result<(), StateMachineError> {
+        let _ = entry;
+        Ok(())
+    }
+
     /// Starts writing an appended entry's state machine data. Called on every peer, in log order;
     /// the I/O must run on other threads, and the future only reports its result. The entry is
     /// written to the log when the future completes, and is durable once that is synced. An error

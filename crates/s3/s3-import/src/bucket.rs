@@ -1,14 +1,14 @@
 //! The settings of the two buckets, and the creation of the target.
 
-use chrono::{DateTime, TimeDelta, Utc};
 use http::{Method, StatusCode};
 
 use crate::listing::Listing;
-use crate::store::{S3Request, Store, header, status_of};
+use crate::origin::BucketId;
+use crate::store::{S3Request, Store, status_of};
 use crate::{Import, Run};
 
-/// The `Date` header has whole seconds, and takes time to arrive.
-const CLOCK_TOLERANCE: TimeDelta = TimeDelta::seconds(2);
+const ENABLED: &str = "Enabled";
+const SUSPENDED: &str = "Suspended";
 
 /// Settings that are not copied: the subresource, what its response has if it is set, and its name.
 const NOT_COPIED: [(&str, &str, &str); 8] = [
@@ -26,26 +26,26 @@ const NOT_COPIED: [(&str, &str, &str); 8] = [
 pub(crate) struct Buckets {
     /// Whether the source has versions.
     pub versioned: bool,
+    /// Whether the source's versioning is suspended.
+    pub is_suspended: bool,
     /// Whether the source has Object Lock; `None` if reading that is denied.
     pub has_locks: Option<bool>,
     pub target_exists: bool,
     /// The target's default encryption, as XML.
     pub target_encryption: Option<String>,
-    /// At least as much as the source's clock is ahead of the target's.
-    pub source_clock_lead: TimeDelta,
+    pub source_id: BucketId,
 }
 
-/// How far the clock of a store is ahead of the local one.
-async fn clock_lead(store: &Store) -> anyhow::Result<TimeDelta> {
-    let response = store.exchange(&S3Request::new(Method::HEAD, ""), None).await?;
-    let date = header(response.headers(), "date").map(DateTime::parse_from_rfc2822);
-    Ok(date.and_then(Result::ok).map(|date| date.to_utc() - Utc::now()).unwrap_or_default())
+/// The versioning state of a bucket, if it has ever been enabled.
+async fn versioning(store: &Store) -> anyhow::Result<Option<&'static str>> {
+    let text = store.setting("versioning").await?.unwrap_or_default();
+    Ok([ENABLED, SUSPENDED].into_iter().find(|it| text.contains(&format!("{it}</Status>"))))
 }
 
 impl Buckets {
     pub async fn inspect(Import { source, target, prefix, .. }: &Import) -> anyhow::Result<Self> {
         Listing::has_keys(source, prefix).await?;
-        let versioning = source.setting("versioning").await?.unwrap_or_default();
+        let versioning = versioning(source).await?;
         let has_locks = match source.setting("object-lock").await {
             Err(error) if status_of(&error) == Some(StatusCode::FORBIDDEN) => None,
             locks => Some(locks?.is_some_and(|it| it.contains("<ObjectLockEnabled>Enabled"))),
@@ -56,25 +56,50 @@ impl Buckets {
             Err(error) => status_of(&error).ok_or(error)? != StatusCode::NOT_FOUND,
         };
         let encryption = target.setting("encryption").await.ok().flatten();
-        let lead = clock_lead(source).await? - clock_lead(target).await?;
         Ok(Self {
-            versioned: ["Enabled</Status>", "Suspended</Status>"]
-                .iter()
-                .any(|it| versioning.contains(it)),
+            versioned: versioning.is_some(),
+            is_suspended: versioning == Some(SUSPENDED),
             has_locks,
             target_exists,
             target_encryption: encryption.filter(|it| it.contains("<Rule>")),
-            source_clock_lead: if lead > CLOCK_TOLERANCE {
-                lead + CLOCK_TOLERANCE
-            } else {
-                TimeDelta::zero()
-            },
+            source_id: source.bucket_id().await?,
         })
     }
 }
 
 impl Run<'_> {
-    /// Creates the target if it is missing, and enables versioning if the source has it.
+    async fn set_versioning(&self, state: &str) -> anyhow::Result<()> {
+        let xml =
+            format!("<VersioningConfiguration><Status>{state}</Status></VersioningConfiguration>");
+        let put = S3Request::new(Method::PUT, "").with("versioning", "").xml(xml)?;
+        self.import.target.text(&put).await.map(drop)
+    }
+
+    /// Enables the target's versioning, once in a run.
+    pub(crate) async fn enable_versioning(&self) -> anyhow::Result<()> {
+        self.versioning_enabled.get_or_try_init(|| self.set_versioning(ENABLED)).await.copied()
+    }
+
+    /// Suspends the target's versioning, unless its Object Lock forbids that.
+    pub(crate) async fn suspend_versioning(&self) -> anyhow::Result<()> {
+        match self.set_versioning(SUSPENDED).await {
+            Err(error) if status_of(&error) == Some(StatusCode::CONFLICT) => {
+                self.warn(format!("the target's versioning stays enabled: {error:#}"));
+                Ok(())
+            }
+            set => set,
+        }
+    }
+
+    /// How the target's versioning state differs from that of a source with versions.
+    pub(crate) async fn compare_versioning(&self) -> anyhow::Result<Option<String>> {
+        let wanted = if self.buckets.is_suspended { SUSPENDED } else { ENABLED };
+        let differs =
+            self.buckets.versioned && versioning(&self.import.target).await? != Some(wanted);
+        Ok(differs.then(|| format!("the bucket's versioning is {wanted} only in the source")))
+    }
+
+    /// Creates the target if it is missing, and enables versioning if the source has it enabled.
     pub(crate) async fn prepare_target(&self) -> anyhow::Result<()> {
         let Import { source, target, .. } = self.import;
         let put = |name| S3Request::new(Method::PUT, "").with(name, "");
@@ -89,9 +114,8 @@ impl Run<'_> {
                 target.text(&put("tagging").xml(tags)?).await?;
             }
         }
-        if self.buckets.versioned {
-            let on = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-            target.text(&put("versioning").xml(on.to_owned())?).await?;
+        if self.buckets.versioned && !self.buckets.is_suspended {
+            self.enable_versioning().await?;
         }
         for (subresource, sign, name) in NOT_COPIED {
             let is_set = async |store: &Store| {

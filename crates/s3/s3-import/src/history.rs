@@ -3,6 +3,7 @@
 use http::HeaderMap;
 
 use crate::listing::Version;
+use crate::origin::Origin;
 use crate::store::header;
 
 /// Holds the [`Version::identity`] of the source in a copy that has another ETag.
@@ -16,14 +17,20 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
+    pub fn origin(&self) -> Option<Origin> {
+        Origin::of(&self.version, &self.headers)
+    }
+
     pub fn is_copy_of(&self, source: &Version) -> bool {
         let Some(identity) = source.identity() else { return self.version.etag.is_none() };
         let Some(etag) = self.version.etag.as_deref() else { return false };
+        let names_source = || match self.origin() {
+            Some(origin) => origin.names(source),
+            None => header(&self.headers, SOURCE_ETAG) == Some(&identity),
+        };
         // Directories have no ETag, and a time that changes with their entries.
-        let is_same = source.is_directory()
-            || etag == identity
-            || header(&self.headers, SOURCE_ETAG) == Some(&identity);
-        is_same && source.size == self.version.size
+        (source.is_directory() || etag == identity || names_source())
+            && source.size == self.version.size
     }
 }
 

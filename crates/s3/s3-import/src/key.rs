@@ -1,12 +1,12 @@
 //! The import of one key: what is copied, what is updated, and what stays in the target.
 
-use anyhow::ensure;
-use chrono::{DateTime, TimeDelta, Timelike};
+use anyhow::{bail, ensure};
 use http::{HeaderMap, Method, StatusCode};
 
 use crate::directories::has_user_metadata;
 use crate::history::{self, Stored};
-use crate::listing::{Listing, Version};
+use crate::listing::{Listing, Version, is_null_version_only};
+use crate::origin::Origin;
 use crate::properties::Properties;
 use crate::store::{Rejected, S3Request, header};
 use crate::{Outcome, Run, retry};
@@ -49,25 +49,23 @@ impl Run<'_> {
         Ok(Some(Stored { version, headers }))
     }
 
-    /// Whether a version of the source was certainly written after the latest one of the target.
-    async fn source_is_newer(&self, source: &Version, latest: &Stored) -> anyhow::Result<bool> {
-        let mut target = latest.version.time();
-        if target.is_none() {
-            // Only listings can have milliseconds.
-            let is_marker = latest.version.etag.is_none();
-            let listed = Listing::history_of(&self.import.target, &source.key, is_marker).await?;
-            target = listed.last().and_then(Version::time);
-        }
-        // A file system client can set the modification time back.
-        let committed =
-            header(&latest.headers, "x-ozonide-commit-time").and_then(|it| it.parse().ok());
-        let target = target.max(committed.and_then(DateTime::from_timestamp_millis));
-        Ok(source.time().zip(target).is_some_and(|(source, target)| {
-            // Some stores, Ozonide among them, list whole seconds.
-            let precision =
-                TimeDelta::milliseconds(if target.nanosecond() == 0 { 1000 } else { 1 });
-            source - self.buckets.source_clock_lead >= target + precision
-        }))
+    /// Whether `stored` is an unchanged copy of an earlier state of this version's key, so that replacing it loses nothing.
+    fn supersedes(&self, version: &Version, head: &HeaderMap, stored: &Stored) -> bool {
+        let origin = Origin::for_copy_of(&self.buckets.source_id, version, head);
+        stored.origin().is_some_and(|earlier| origin.supersedes(&earlier))
+    }
+
+    /// Whether the source's latest version may follow the latest one of the target, which the source does not have.
+    async fn may_follow(&self, latest: &Version, target: &[Stored]) -> anyhow::Result<bool> {
+        // A delete marker has no record, and counts as what it covers.
+        let Some(stored) = target.iter().rfind(|it| it.version.etag.is_some()) else {
+            return Ok(false);
+        };
+        let head = match latest.etag {
+            Some(_) => self.import.source.head(&latest.call_unchanged(Method::HEAD)?).await?,
+            None => HeaderMap::new(),
+        };
+        Ok(self.supersedes(latest, &head, stored))
     }
 
     pub(crate) async fn copy_key(&self, source: &[Version]) -> anyhow::Result<Outcome> {
@@ -85,19 +83,27 @@ impl Run<'_> {
         let Some(latest) = source.last() else { return Ok(outcome) };
         let target = self.target_history(&latest.key).await?;
         let mut copies = history::align(source, &target);
+        // An ETag can outlast its data, so a copy of this source is judged by its record.
+        let origin = target.last().and_then(Stored::origin).filter(|_| !self.buckets.versioned);
+        if origin.is_some_and(|it| it.is_outdated(&self.buckets.source_id, latest)) {
+            copies.clear();
+        }
         if let Some(own) = target.last().filter(|_| history::has_own_latest(&copies, &target)) {
             let is_behind = copies.len() < source.len();
-            if !(self.import.overwrite || is_behind && self.source_is_newer(latest, own).await?) {
-                ensure!(
-                    !self.buckets.versioned,
+            if self.import.overwrite || is_behind && self.may_follow(latest, &target).await? {
+                copies.truncate(source.len() - 1);
+            } else if self.buckets.versioned {
+                bail!(
                     "the target has versions that the source lacks; --overwrite adds the source's as newer versions"
                 );
-                outcome
-                    .differences
-                    .push("kept: the target is newer; --overwrite replaces it".to_owned());
+            } else if self.has_same_data(latest, &own.version).await? {
+                copies = vec![0];
+            } else {
+                let kept =
+                    "kept: the target is newer, or no copy of this source; --overwrite replaces it";
+                outcome.differences.push(kept.to_owned());
                 return Ok(outcome);
             }
-            copies.truncate(source.len() - 1);
         }
         let (mut done, mut unreadable) = (copies.len(), Vec::new());
         for (version, at) in source.iter().zip(copies).filter(|(it, _)| it.etag.is_some()) {
@@ -109,6 +115,9 @@ impl Run<'_> {
         }
         let mut current = target.last().and_then(|latest| latest.version.etag.clone());
         let first_missing = *first_missing.get_or_insert(done);
+        if done < source.len() && self.buckets.is_suspended && !is_null_version_only(source) {
+            self.enable_versioning().await?;
+        }
         for version in &source[done..] {
             if version.etag.is_none() {
                 self.copy_delete_marker(version, current.take().as_deref()).await?;
@@ -151,7 +160,7 @@ impl Run<'_> {
             // A directory also comes into being with its first entry.
             let is_implicit = version.is_directory() && !has_user_metadata(&copy.headers);
             if can_replace
-                && (overwrite || is_implicit || self.source_is_newer(version, copy).await?)
+                && (overwrite || is_implicit || self.supersedes(version, &wanted.head, copy))
             {
                 return Ok(true);
             }

@@ -6,8 +6,10 @@
 //! ```
 //! * There is no progress file: the two stores are the state. So an import can be interrupted, repeated, or resumed elsewhere.
 //! * No listing is assumed to be in order.
-//! * An object appears only if its data match the source's ETag, where that is a digest; multipart objects keep their parts for that.
-//! * The source is only read. Nothing is removed from the target, and newer data there are replaced only on request.
+//! * An object whose ETag looks like a digest appears only if its data match that, or else a second read; multipart objects keep their
+//!   parts for that.
+//! * The source is only read. Nothing is removed from the target.
+//! * Unless asked to, an import replaces only unchanged copies of its own source. No clock takes part in that: see `origin.rs`.
 //!
 //! Start reading at [`Import::run`].
 
@@ -17,6 +19,7 @@ mod history;
 mod key;
 mod listing;
 mod object;
+mod origin;
 mod properties;
 mod put;
 mod retry;
@@ -25,15 +28,16 @@ mod verify;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use futures_util::stream::{self, TryStreamExt};
+use anyhow::Context;
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use bucket::Buckets;
 use directories::Directories;
-use listing::{Listing, Version};
+use listing::{Listing, Version, is_null_version_only};
 pub use store::{Credentials, Store};
 
 /// What is to be copied or compared.
@@ -44,10 +48,14 @@ pub struct Import {
     pub target: Store,
     /// Only keys with this prefix.
     pub prefix: String,
+    /// Only these keys, instead of those that the source lists.
+    pub keys: Option<Vec<String>>,
     /// Keys at once.
     pub parallel: usize,
     /// Whether the source also replaces what may be newer in the target.
     pub overwrite: bool,
+    /// Whether encrypted objects may be stored unencrypted in a target without master keys.
+    pub allows_plaintext: bool,
 }
 
 /// The progress of an import or a verification.
@@ -90,8 +98,11 @@ struct Run<'a> {
     import: &'a Import,
     buckets: Buckets,
     warnings: Mutex<Warnings>,
-    /// Whether the source was seen to compute multipart ETags as Java Ozone does.
-    has_java_etags: AtomicBool,
+    /// Whether the source was seen to have ETags that look like S3's digests, but are none.
+    has_other_etags: AtomicBool,
+    /// The objects that were copied although they do not match their ETags.
+    mismatches: AtomicUsize,
+    versioning_enabled: OnceCell<()>,
     target_can_encrypt: OnceCell<bool>,
 }
 
@@ -104,9 +115,25 @@ impl Import {
         let run = Run::new(self).await?;
         run.prepare_target().await?;
         let mut tally = Tally::default();
-        let copy = async |history: Vec<Version>| run.copy_key(&history).await;
-        run.each_key(&self.source, copy, &mut tally, &mut report).await?;
-        Ok(tally)
+        // Where versioning is suspended, a key with only the version `null` gets that in the target too, so that a write replaces it.
+        let is_late =
+            |history: &[Version]| run.buckets.is_suspended && is_null_version_only(history);
+        let copy =
+            async |history: Vec<Version>, wants_late: bool| match is_late(&history) == wants_late {
+                true => run.copy_key(&history).await,
+                false => Ok(Outcome::default()),
+            };
+        let copied = run
+            .each_key(&self.source, async |it| copy(it, false).await, &mut tally, &mut report)
+            .await;
+        if run.buckets.is_suspended {
+            let suspended = run.suspend_versioning().await;
+            copied.and(suspended)?;
+            run.each_key(&self.source, async |it| copy(it, true).await, &mut tally, &mut report)
+                .await?;
+            return Ok(tally);
+        }
+        copied.map(|()| tally)
     }
 
     /// Compares both buckets, their data included, and changes nothing. `report` receives a message for each difference.
@@ -120,10 +147,16 @@ impl Import {
         let run = Run::new(self).await?;
         anyhow::ensure!(run.buckets.target_exists, "the target bucket does not exist");
         let mut tally = Tally::default();
+        if let Some(difference) = run.compare_versioning().await? {
+            tally.different += 1;
+            report(&tally, Some(&difference));
+        }
         let compare = async |history: Vec<Version>| run.verify_key(&history).await;
         run.each_key(&self.source, compare, &mut tally, &mut report).await?;
-        let look_up = async |history: Vec<Version>| run.verify_in_source(&history[0].key).await;
-        run.each_key(&self.target, look_up, &mut tally, &mut report).await?;
+        if self.keys.is_none() {
+            let look_up = async |history: Vec<Version>| run.verify_in_source(&history[0].key).await;
+            run.each_key(&self.target, look_up, &mut tally, &mut report).await?;
+        }
         Ok(tally)
     }
 }
@@ -134,7 +167,9 @@ impl<'a> Run<'a> {
             import,
             buckets: Buckets::inspect(import).await?,
             warnings: Mutex::default(),
-            has_java_etags: AtomicBool::new(false),
+            has_other_etags: AtomicBool::new(false),
+            mismatches: AtomicUsize::new(0),
+            versioning_enabled: OnceCell::new(),
             target_can_encrypt: OnceCell::new(),
         })
     }
@@ -152,7 +187,38 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Calls `work` with the versions of each key that a store lists, oldest first.
+    /// The versions of each key that a store lists, oldest first, or of each key that the user has named.
+    fn histories<'b>(
+        &'b self,
+        store: &'b Store,
+    ) -> impl Stream<Item = anyhow::Result<Vec<Version>>> {
+        let (Import { keys, prefix, parallel, .. }, versioned) =
+            (self.import, self.buckets.versioned);
+        let Some(keys) = keys else {
+            let listed = stream::try_unfold(
+                Listing::new(store, prefix, versioned),
+                |mut listing| async move {
+                    anyhow::Ok(listing.next_history().await?.map(|history| (history, listing)))
+                },
+            );
+            return listed.left_stream();
+        };
+        let named =
+            keys.iter().filter(move |key| key.starts_with(prefix)).map(move |key| async move {
+                let history =
+                    retry::on_failure(async || Listing::look_up(store, key, versioned).await).await;
+                let history =
+                    history.with_context(|| format!("failed to look up {}", key.escape_debug()))?;
+                if history.is_empty() {
+                    self.warn(format!("{}: not in the source", key.escape_debug()));
+                }
+                Ok((!history.is_empty()).then_some(history))
+            });
+        let found = stream::iter(named).buffered((*parallel).max(1));
+        found.try_filter_map(|history| std::future::ready(Ok(history))).right_stream()
+    }
+
+    /// Calls `work` with each of the [`Self::histories`].
     async fn each_key(
         &self,
         store: &Store,
@@ -160,10 +226,7 @@ impl<'a> Run<'a> {
         tally: &mut Tally,
         report: Report<'_>,
     ) -> anyhow::Result<()> {
-        let listing = Listing::new(store, &self.import.prefix, self.buckets.versioned);
-        let histories = stream::try_unfold(listing, |mut listing| async move {
-            anyhow::Ok(listing.next_history().await?.map(|history| (history, listing)))
-        });
+        let histories = self.histories(store);
         let (work, mut directories) = (&work, Directories::default());
         // A bucket with versions has no directories.
         let has_directories =
@@ -204,6 +267,7 @@ impl<'a> Run<'a> {
             self.report_warnings(tally, report);
             report(tally, message.as_deref());
         }
+        self.report_warnings(tally, report);
         Ok(())
     }
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::{Context, ensure};
 use chrono::{DateTime, Utc};
-use http::Method;
 use http::header::IF_MATCH;
+use http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use roxmltree::{Document, Node};
 
 use crate::retry;
-use crate::store::{S3Request, Store, field};
+use crate::store::{S3Request, Store, field, header, status_of};
 
 /// Rows of a page when one key is looked up: the others only share its prefix.
 const LOOKUP_ROWS: &str = "100";
@@ -59,6 +59,11 @@ impl Version {
         }
         Ok(call)
     }
+}
+
+/// Whether a key has only the version that a bucket with suspended versioning writes.
+pub(crate) fn is_null_version_only(history: &[Version]) -> bool {
+    history.iter().all(|version| version.id.as_deref().is_none_or(|id| id == "null"))
 }
 
 type Markers = Vec<(&'static str, String)>;
@@ -123,6 +128,32 @@ impl<'a> Listing<'a> {
     ) -> anyhow::Result<Vec<Version>> {
         let listing = Self { rows_max: Some(LOOKUP_ROWS), ..Self::new(store, key, versioned) };
         in_certain_order(store, listing.exact_key().await?).await
+    }
+
+    /// As [`Self::history_of`], but for a key that the store serves without listing it, its current version.
+    pub async fn look_up(
+        store: &'a Store,
+        key: &'a str,
+        versioned: bool,
+    ) -> anyhow::Result<Vec<Version>> {
+        let history = Self::history_of(store, key, versioned).await?;
+        if !history.is_empty() {
+            return Ok(history);
+        }
+        let head = match store.head(&S3Request::new(Method::HEAD, key)).await {
+            Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => return Ok(history),
+            head => head?,
+        };
+        let modified = header(&head, "last-modified").map(DateTime::parse_from_rfc2822);
+        let id = header(&head, "x-amz-version-id").unwrap_or("null");
+        Ok(vec![Version {
+            key: key.to_owned(),
+            id: versioned.then(|| id.to_owned()),
+            etag: Some(header(&head, "etag").unwrap_or_default().trim_matches('"').to_owned()),
+            size: header(&head, "content-length").unwrap_or("0").parse()?,
+            modified: modified.and_then(Result::ok).map(|it| it.to_rfc3339()).unwrap_or_default(),
+            is_latest: true,
+        }])
     }
 
     /// The versions of the next key, oldest first; never empty.

@@ -11,10 +11,13 @@ use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use roxmltree::Document;
 
+use crate::directories::has_user_metadata;
 use crate::history::SOURCE_ETAG;
 use crate::listing::Version;
+use crate::origin::{self, Origin};
 use crate::properties::{ENCRYPTION, Properties, is_java_ozone};
-use crate::store::{Payload, S3Request, field, header, status_of};
+use crate::store::{Payload, Rejected, S3Request, field, header, status_of};
+use crate::verify::digest;
 use crate::{Run, retry};
 
 /// S3's limits: of every part but the last, and of the parts of an upload.
@@ -30,6 +33,11 @@ const PUT_BYTES_MAX: u64 = 5 << 30;
 #[error("the source does not support reading by part number")]
 struct NoParts;
 
+const NO_MASTER_KEYS: &str =
+    "it is encrypted, and the target has no master keys; configure them, or add --allow-plaintext";
+/// Keys that are named because their data do not match their ETag. At a store that computes no digests, none match.
+const MISMATCHES_NAMED_MAX: usize = 10;
+
 /// How the data of a version are read.
 #[derive(Clone, Copy)]
 enum Split {
@@ -44,7 +52,7 @@ struct Transfer<'a> {
     run: &'a Run<'a>,
     version: &'a Version,
     properties: &'a Properties,
-    /// The digest in the source's ETag, if it has one.
+    /// The source's ETag, if it has the form of a digest. S3 does not promise that it is one.
     md5: Option<[u8; 16]>,
     /// Lets the write fail if another client has written the key since it was looked up.
     precondition: HeaderMap,
@@ -142,7 +150,12 @@ impl Transfer<'_> {
         call.headers = self.properties.request_headers()?;
         let default_encryption = self.run.buckets.target_encryption.as_deref();
         let keeps_etag = keeps_etag && !default_encryption.is_some_and(|it| it.contains("aws:kms"));
-        if self.version.is_directory() {
+        let (head, is_directory) = (&self.properties.head, self.version.is_directory());
+        if !is_directory || has_user_metadata(head) {
+            let origin = Origin::for_copy_of(&self.run.buckets.source_id, self.version, head);
+            call.headers.insert(origin::HEADER, origin.header_value()?);
+        }
+        if is_directory {
             return Ok(call);
         }
         if let Some(identity) = self.version.identity().filter(|_| !keeps_etag) {
@@ -153,19 +166,49 @@ impl Transfer<'_> {
             if self.run.target_can_encrypt(&self.version.key).await? {
                 call.headers.insert(ENCRYPTION, "AES256".parse()?);
             } else {
-                self.run.warn(
-                    "the target has no encryption keys: encrypted objects are stored unencrypted"
-                        .to_owned(),
-                );
+                ensure!(self.run.import.allows_plaintext, retry::Permanent(NO_MASTER_KEYS));
             }
         }
         Ok(call)
     }
 
+    /// Copies the object with one PUT. If its data do not match its ETag, they must match a second read instead.
     async fn whole(&self) -> anyhow::Result<String> {
-        let mut put = self.create(Method::PUT, self.md5.is_some()).await?;
+        let Some(claimed) = self.md5 else { return self.put(None).await };
+        if !self.run.has_other_etags.load(Ordering::Relaxed) {
+            match self.put(Some(&claimed)).await {
+                Err(error) if error.downcast_ref().is_some_and(Rejected::is_bad_digest) => {}
+                put => return put,
+            }
+        }
+        let get = self.version.call_unchanged(Method::GET)?;
+        let md5 = digest::<Md5>(&self.run.import.source, &get).await?;
+        let etag = self.put(Some(&md5)).await?;
+        if md5 != claimed {
+            self.report_mismatch();
+        }
+        Ok(etag)
+    }
+
+    fn report_mismatch(&self) {
+        self.run.has_other_etags.store(true, Ordering::Relaxed);
+        let count = self.run.mismatches.fetch_add(1, Ordering::Relaxed);
+        self.run.warn(match count < MISMATCHES_NAMED_MAX {
+            true => format!(
+                "{}: copied as two reads returned it, although it does not match its ETag; either that is no digest, or the \
+                 object is corrupt in the source",
+                self.version.key.escape_debug()
+            ),
+            false => "further objects do not match their ETags; --verify compares the data".to_owned(),
+        });
+    }
+
+    /// Uploads the object, which the target rejects unless it has this MD5.
+    async fn put(&self, md5: Option<&[u8]>) -> anyhow::Result<String> {
+        let keeps_etag = md5.zip(self.md5).is_some_and(|(actual, claimed)| actual == claimed);
+        let mut put = self.create(Method::PUT, keeps_etag).await?;
         put.headers.extend(self.precondition.clone());
-        if let Some(md5) = &self.md5 {
+        if let Some(md5) = md5 {
             put = put.content_md5(md5)?;
         }
         let get = self.version.call_unchanged(Method::GET)?;
@@ -178,16 +221,16 @@ impl Transfer<'_> {
 
     async fn in_parts(&self, split: Split) -> anyhow::Result<String> {
         let target = &self.run.import.target;
-        let has_java_etag =
-            is_java_ozone(&self.properties.head) || self.run.has_java_etags.load(Ordering::Relaxed);
-        let keeps_etag = self.md5.is_some() && matches!(split, Split::Parts(_)) && !has_java_etag;
+        let has_other_etag = is_java_ozone(&self.properties.head)
+            || self.run.has_other_etags.load(Ordering::Relaxed);
+        let keeps_etag = self.md5.is_some() && matches!(split, Split::Parts(_)) && !has_other_etag;
         let create = self.create(Method::POST, keeps_etag).await?.with("uploads", "");
         let id = xml_field(&target.text(&create).await?, "UploadId")?;
         let upload = |method| S3Request::new(method, &self.version.key).with("uploadId", &*id);
         let result = async {
             let parts = self.copy_parts(split, &upload(Method::PUT)).await?;
             if let Split::Parts(_) = split {
-                self.check_digest(&parts, keeps_etag)?;
+                self.check_digest(&parts, keeps_etag).await?;
             }
             let parts = parts.iter().zip(1..).map(|(Piped { etag, .. }, number): (_, u16)| {
                 format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag></Part>")
@@ -245,20 +288,27 @@ impl Transfer<'_> {
         Ok(parts)
     }
 
-    /// S3 takes the digest of a multipart object over the digests of its parts, Java Ozone over their hexadecimal text.
-    fn check_digest(&self, parts: &[Piped], keeps_etag: bool) -> anyhow::Result<()> {
+    /// S3 takes the digest of a multipart object over the digests of its parts, Java Ozone over their hexadecimal text. Parts that
+    /// match neither must match a second read.
+    async fn check_digest(&self, parts: &[Piped], keeps_etag: bool) -> anyhow::Result<()> {
         let Some(md5) = self.md5 else { return Ok(()) };
         let digests: Vec<u8> = parts.iter().flat_map(|part| part.md5).collect();
         if Md5::digest(&digests)[..] == md5 {
             return Ok(());
         }
-        ensure!(
-            Md5::digest(hex::encode(digests))[..] == md5,
-            "its parts do not match the ETag of the source"
-        );
         // The copy will have another ETag, and must name the source's from its start: the next attempt does.
-        self.run.has_java_etags.store(true, Ordering::Relaxed);
-        ensure!(!keeps_etag, "the source computes multipart ETags as Java Ozone does");
+        self.run.has_other_etags.store(true, Ordering::Relaxed);
+        ensure!(!keeps_etag, "its parts do not match the ETag of the source");
+        if Md5::digest(hex::encode(digests))[..] == md5 {
+            return Ok(());
+        }
+        for (part, number) in parts.iter().zip(1_u16..) {
+            let get =
+                self.version.call_unchanged(Method::GET)?.with("partNumber", &*number.to_string());
+            let again = digest::<Md5>(&self.run.import.source, &get).await?;
+            ensure!(again == part.md5, "the source returned different data in two reads");
+        }
+        self.report_mismatch();
         Ok(())
     }
 

@@ -25,6 +25,11 @@ const SPACING_MAX: Duration = Duration::from_millis(200);
 #[error("the upload was interrupted")]
 pub(crate) struct Interrupted;
 
+/// A failure that no retry can change.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Permanent(pub &'static str);
+
 fn is_throttled(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Rejected>().is_some_and(Rejected::is_throttled)
 }
@@ -60,6 +65,7 @@ pub(crate) async fn on_failure<T>(
         };
         let attempts = match error.downcast_ref::<Rejected>() {
             Some(rejected) if rejected.is_throttled() || rejected.is_denied() => 1,
+            None if error.is::<Permanent>() => 1,
             None if error.is::<Interrupted>() => ATTEMPTS_IF_INTERRUPTED,
             _ => ATTEMPTS,
         };

@@ -18,6 +18,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use roxmltree::{Document, Node};
 use tokio::time::timeout;
 
+use crate::origin::BucketId;
 use crate::retry::{self, Interrupted, Pacer};
 
 /// How long a store may take to answer, and a second more for so many bytes that are sent.
@@ -45,6 +46,7 @@ pub struct Credentials {
 /// A bucket of some S3 store.
 pub struct Store {
     url: String,
+    service_url: String,
     host: String,
     credentials: Credentials,
     client: HttpClient<Body>,
@@ -55,6 +57,8 @@ pub struct Store {
 #[derive(Clone)]
 pub(crate) struct S3Request {
     method: Method,
+    /// Whether it is about all buckets of the store.
+    is_for_service: bool,
     path: String,
     query: Vec<String>,
     pub headers: HeaderMap,
@@ -81,6 +85,10 @@ pub(crate) struct Rejected {
 impl Rejected {
     pub fn is_throttled(&self) -> bool {
         is_throttling(self.status) || self.reason.starts_with("SlowDown")
+    }
+
+    pub fn is_bad_digest(&self) -> bool {
+        self.reason.starts_with("BadDigest")
     }
 
     pub fn is_denied(&self) -> bool {
@@ -118,7 +126,8 @@ impl S3Request {
         } else {
             format!("/{}", utf8_percent_encode(key, IN_PATH))
         };
-        Self { method, path, query: Vec::new(), headers: HeaderMap::new(), document: Bytes::new() }
+        let (query, headers, document) = Default::default();
+        Self { method, is_for_service: false, path, query, headers, document }
     }
 
     pub fn with<'a>(mut self, name: &str, value: impl Into<Option<&'a str>>) -> Self {
@@ -159,6 +168,7 @@ impl Store {
         let host = uri.authority().map(ToString::to_string).unwrap_or_default();
         Ok(Self {
             url: url.to_owned(),
+            service_url: format!("{}://{host}/", uri.scheme_str().unwrap_or_default()),
             host,
             credentials,
             client: http_client(conf, uri.scheme_str() == Some("https"))?,
@@ -166,8 +176,34 @@ impl Store {
         })
     }
 
+    /// What identifies the bucket. A store that hides the creation date is known by its host name.
+    pub(crate) async fn bucket_id(&self) -> anyhow::Result<BucketId> {
+        let uri: Uri = self.url.parse()?;
+        let (name, host) = (uri.path().trim_matches('/'), uri.host().unwrap_or_default());
+        let list = S3Request { is_for_service: true, ..S3Request::new(Method::GET, "") };
+        let list = list.with("prefix", name);
+        let text = retry::on_failure(async || match self.text(&list).await {
+            Err(error)
+                if status_of(&error).is_some_and(|it| matches!(it.as_u16(), 400..=499 | 501)) =>
+            {
+                Ok(String::new())
+            }
+            text => text,
+        });
+        let text = text.await.context("failed to list the buckets of the source")?;
+        let created = Document::parse(&text).ok().and_then(|document| {
+            let bucket = document.descendants().find(|it| field(*it, "Name") == Some(name))?;
+            Some(field(bucket, "CreationDate")?.to_owned())
+        });
+        Ok(BucketId {
+            name: name.to_owned(),
+            endpoint: self.host.clone(),
+            created: created.unwrap_or_else(|| host.to_owned()),
+        })
+    }
+
     /// The response, whatever its status.
-    pub(crate) async fn exchange(
+    async fn exchange(
         &self,
         call: &S3Request,
         payload: Option<Payload>,
@@ -180,7 +216,8 @@ impl Store {
         });
         let mark = if call.query.is_empty() { "" } else { "?" };
         let (mut parts, body) = Request::new(body).into_parts();
-        parts.uri = format!("{}{}{mark}{}", self.url, call.path, call.query.join("&")).parse()?;
+        let url = if call.is_for_service { &self.service_url } else { &self.url };
+        parts.uri = format!("{url}{}{mark}{}", call.path, call.query.join("&")).parse()?;
         (parts.method, parts.headers) = (call.method.clone(), call.headers.clone());
         parts.headers.insert(HOST, self.host.parse()?);
         let Credentials { id, secret, token, region } = &self.credentials;

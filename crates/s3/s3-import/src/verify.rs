@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use futures_util::future::try_join;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
-use md5::{Digest, Md5};
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
 use crate::directories::has_user_metadata;
@@ -14,16 +14,15 @@ use crate::properties::ENCRYPTION;
 use crate::store::{RESPONSE_TIMEOUT, S3Request, Store, status_of};
 use crate::{Outcome, Run, retry};
 
-/// The MD5 of the data of a version, as the store returns them.
-async fn digest(store: &Store, version: &Version) -> anyhow::Result<[u8; 16]> {
-    let mut body = store.send(&version.call_unchanged(Method::GET)?).await?.into_body();
-    let mut md5 = Md5::new();
+/// The digest of the data that a store returns for a request.
+pub(crate) async fn digest<D: Digest>(store: &Store, get: &S3Request) -> anyhow::Result<Vec<u8>> {
+    let (mut body, mut digest) = (store.send(get).await?.into_body(), D::new());
     while let Some(frame) =
         timeout(RESPONSE_TIMEOUT, body.frame()).await.context("a read timed out")?
     {
-        md5.update(frame?.data_ref().map_or(&[][..], |data| data));
+        digest.update(frame?.data_ref().map_or(&[][..], |data| data));
     }
-    Ok(md5.finalize().into())
+    Ok(digest.finalize().to_vec())
 }
 
 impl Run<'_> {
@@ -82,6 +81,23 @@ impl Run<'_> {
         Ok(outcome)
     }
 
+    /// Reads both objects. It does not use MD5, on which the copy relies.
+    pub(crate) async fn has_same_data(
+        &self,
+        source: &Version,
+        copy: &Version,
+    ) -> anyhow::Result<bool> {
+        if source.size != copy.size || copy.etag.is_none() {
+            return Ok(false);
+        }
+        let gets = [source.call_unchanged(Method::GET)?, copy.call_unchanged(Method::GET)?];
+        let (source, target) = (&self.import.source, &self.import.target);
+        let (source, target) =
+            try_join(digest::<Sha256>(source, &gets[0]), digest::<Sha256>(target, &gets[1]))
+                .await?;
+        Ok(source == target)
+    }
+
     /// The names of what differs.
     async fn compare(&self, version: &Version, copy: &Stored) -> anyhow::Result<Vec<&'static str>> {
         let wanted = self.source_properties(version).await?;
@@ -91,19 +107,13 @@ impl Run<'_> {
             wanted.unreadable.join(" and ")
         );
         let differences = wanted.compare(&self.target_properties(copy).await?);
-        let is_same_data = version.size == copy.version.size && {
-            let (source, target) = (&self.import.source, &self.import.target);
-            let (source, target) =
-                try_join(digest(source, version), digest(target, &copy.version)).await?;
-            source == target
-        };
-        if wanted.head.contains_key(ENCRYPTION) && !copy.headers.contains_key(ENCRYPTION) {
-            self.warn(
-                "objects that are encrypted in the source are unencrypted in the target".to_owned(),
-            );
-        }
+        let is_same_data = self.has_same_data(version, &copy.version).await?;
+        let lacks_encryption = wanted.head.contains_key(ENCRYPTION)
+            && !copy.headers.contains_key(ENCRYPTION)
+            && !version.is_directory();
         let all = [
             ("data", !is_same_data),
+            ("encryption", lacks_encryption && !self.import.allows_plaintext),
             ("metadata", differences.metadata),
             ("tags", differences.tags),
             ("retention", differences.retention.is_some()),
@@ -120,7 +130,7 @@ impl Run<'_> {
                 return Ok(true);
             }
             if self.buckets.versioned {
-                return Ok(!Listing::history_of(source, key, true).await?.is_empty());
+                return Ok(!Listing::look_up(source, key, true).await?.is_empty());
             }
             match source.head(&S3Request::new(Method::HEAD, key)).await {
                 Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => Ok(false),

@@ -233,7 +233,7 @@ async fn put(
 ) -> (Result<(), Trouble>, bool) {
     let key_args =
         KeyArgs { data_size: Some(0), expected_data_generation: expected, ..group.args(name) };
-    let body = Some(Box::new(CreateKeyRequest { key_args, client_id: None }));
+    let body = Some(Box::new(CreateKeyRequest { key_args, client_id: None, ..Default::default() }));
     let create = OmRequest { create_key_request: body, ..kind(Type::CreateKey) };
     let open = match om.om().submit(create).await {
         Ok(reply) => reply.create_key_response.and_then(|open| open.id).unwrap_or(0),

@@ -126,6 +126,7 @@ fn change_link(world: &mut World, ends: (MachineId, MachineId), words: &[&str]) 
         ["loss", "none"] => link.loss = None,
         ["loss", "silent"] => link.loss = Some(Loss::Silent),
         ["loss", "unreachable"] => link.loss = Some(Loss::Unreachable),
+        ["flip", count, port] => link.flips = (count.parse()?, port.parse()?),
         ["delay", delay] => link.delay = delay.parse()?,
         ["speed", latency, rate] => {
             link.latency = latency.parse()?;

@@ -1,11 +1,11 @@
 //! Incremental backups: the extents that differ between two snapshots, and streams of them in the format of `rbd export-diff`.
 //!
 //! ```text
-//!  "rbd diff v1\n" | f NAME | t NAME | s SIZE | w OFFSET LENGTH DATA … | z OFFSET LENGTH … | e          (little-endian)
+//!  "rbd diff v1\n" | f NAME | t NAME | s SIZE | w OFFSET LENGTH DATA … | z OFFSET LENGTH … | e | c CRC   (little-endian)
 //! ```
 //! A name is preceded by a 32-bit length, and numbers have 64 bits. `f` is the snapshot that the stream starts from, and `t` the one it
 //! leads to. Snapshot names can be reused, so an additional `t` record before the real one carries the ids of both snapshots. Other readers
-//! keep only the last `t` record.
+//! keep only the last `t` record. They also stop at `e`, so the CRC-32 of all that precedes it follows there.
 
 use std::io::{self, Read, Write};
 
@@ -105,11 +105,13 @@ struct DiffReader<'a> {
     size: Option<u64>,
     /// The tag of the next record.
     tag: u8,
+    crc: crc32fast::Hasher,
 }
 
 impl<'a> DiffReader<'a> {
     fn new(input: &'a mut dyn Read) -> Result<Self> {
-        let mut reader = Self { input, from: None, to: None, ids: None, size: None, tag: 0 };
+        let crc = crc32fast::Hasher::new();
+        let mut reader = Self { input, from: None, to: None, ids: None, size: None, tag: 0, crc };
         if reader.array()? != *MAGIC {
             return Err(malformed(
                 "it does not begin with \"rbd diff v1\"; if it is compressed, decompress it first",
@@ -138,7 +140,11 @@ impl<'a> DiffReader<'a> {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(malformed("it is truncated"))
             }
-            read => read.map(|()| buffer).map_err(malformed),
+            Err(error) => Err(malformed(error)),
+            Ok(()) => {
+                self.crc.update(buffer.as_mut());
+                Ok(buffer)
+            }
         }
     }
 
@@ -172,11 +178,20 @@ impl<'a> DiffReader<'a> {
             }
             [self.tag] = self.array()?;
         }
-        let has_more = self.array::<1>().is_ok();
-        match self.tag {
-            b'e' if has_more => Err(malformed("data follow its end; import one diff at a time")),
-            b'e' => disk.flush().await,
-            tag => Err(malformed(format!("it has the unknown record type {tag:#04x}"))),
+        if self.tag != b'e' {
+            return Err(malformed(format!("it has the unknown record type {:#04x}", self.tag)));
+        }
+        let computed = self.crc.clone().finalize();
+        let mut next = self.array::<1>().ok();
+        if next == Some([b'c']) {
+            if u32::from_le_bytes(self.array()?) != computed {
+                return Err(malformed("it is corrupt: its checksum does not match"));
+            }
+            next = self.array::<1>().ok();
+        }
+        match next {
+            Some(_) => Err(malformed("data follow its end; import one diff at a time")),
+            None => disk.flush().await,
         }
     }
 }
@@ -220,7 +235,12 @@ impl Disks {
         }
         head.put_u8(b's');
         head.put_u64_le(image.head.size);
-        output.write_all(&head).map_err(failed)?;
+        let mut crc = crc32fast::Hasher::new();
+        let mut write = |bytes: &[u8]| {
+            crc.update(bytes);
+            output.write_all(bytes).map_err(failed)
+        };
+        write(&head)?;
         let pieces = changes.into_iter().flat_map(|ChangedExtent { offset, length, is_hole }| {
             let step = if is_hole { length } else { PIECE_BYTES };
             (offset..offset + length)
@@ -245,9 +265,11 @@ impl Disks {
         });
         let mut records = records.buffered(TRANSFERS_IN_FLIGHT);
         while let Some(record) = records.try_next().await? {
-            output.write_all(&record).map_err(failed)?;
+            write(&record)?;
         }
-        output.write_all(b"e").and_then(|()| output.flush()).map_err(failed)
+        write(b"e")?;
+        let checksum = [&b"c"[..], &crc.finalize().to_le_bytes()].concat();
+        output.write_all(&checksum).and_then(|()| output.flush()).map_err(failed)
     }
 
     /// Applies an exported diff to an unused disk, and takes the snapshot that the diff leads to. The disk must equal the snapshot that the

@@ -192,7 +192,11 @@ async fn a_diff_has_only_the_changes_and_is_rejected_if_it_is_cut_or_meets_anoth
     assert_eq!(bucket.find("copy"), []);
     disks.create("copy", SIZE).await.unwrap();
     assert!(message(disks.import_diff("copy", &mut &*cut).await).contains("truncated"));
-    disks.import_diff("copy", &mut &full[..]).await.unwrap();
+    let mut corrupt = full.clone();
+    corrupt[full.len() - 10] ^= 1;
+    assert!(message(disks.import_diff("copy", &mut &*corrupt).await).contains("checksum"));
+    let as_from_rbd = &full[..full.len() - 5];
+    disks.import_diff("copy", &mut &*as_from_rbd).await.unwrap();
     assert!(
         message(disks.import_diff("copy", &mut &changes[..changes.len() - 1]).await)
             .contains("truncated")

@@ -188,6 +188,8 @@ impl NamenodeCall<'_> {
     /// Acknowledged data are durable already, so only an hsync with `UPDATE_LENGTH` has work to do.
     pub(super) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
         let file = self.held(&request.client, &request.path, request.file_id()).await?;
+        // Hadoop's client sends this call with the first hflush in each block.
+        file.begin_syncing().await?;
         if request.last_block_length() >= 0 {
             file.update_length(self.shared).await?;
         }

@@ -131,6 +131,13 @@ impl Receiver<'_> {
             {
                 return Err(self.fail(socket, ERROR, error).await);
             }
+            // `CreateFlag.SYNC_BLOCK` marks the last packet too, and the close follows that.
+            if header.syncs()
+                && !header.is_last
+                && let Err(error) = self.file.begin_syncing().await
+            {
+                return Err(self.fail(socket, ERROR, error).await);
+            }
             self.shared.bytes_written.add(length as u64);
             let (count, streamed) =
                 (self.unacknowledged.len(), if header.syncs() { 0 } else { length });

@@ -176,21 +176,38 @@ impl Service {
         let client = self.client(&request)?;
         let name = &request.input.bucket;
         let mut deleted = client.delete_bucket(self.volume(), name).await;
-        if deleted.as_ref().is_err_and(|error| error.to_string().ends_with(ONLY_UPLOADS)) {
-            self.abort_all_uploads(&client, name).await?;
-            deleted = client.delete_bucket(self.volume(), name).await;
-        }
-        if deleted.as_ref().is_err_and(|error| error.status() == Some(Status::BucketNotEmpty))
-            && let Some(directories) = Box::pin(self.leftover_directories(&client, name)).await
+        if let Err(error) = &deleted
+            && error.status() == Some(Status::BucketNotEmpty)
         {
-            self.abort_all_uploads(&client, name).await?;
-            let outcomes = Box::pin(self.delete_paths(&client, name, &directories)).await;
-            outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
-            deleted = client.delete_bucket(self.volume(), name).await;
+            let directories = match error.to_string().ends_with(ONLY_UPLOADS) {
+                true => Some(Vec::new()),
+                false => Box::pin(self.leftover_directories(&client, name)).await,
+            };
+            if let Some(directories) = directories {
+                Box::pin(self.remove_leftovers(&client, name, &directories)).await?;
+                deleted = client.delete_bucket(self.volume(), name).await;
+            }
         }
         self.buckets.invalidate();
         deleted.map_err(errors::of)?;
         Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
+    }
+
+    /// Removes what S3 does not count as content, unless the deletion would be rejected anyway. The OM reports only its first objection.
+    async fn remove_leftovers(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+        directories: &[String],
+    ) -> S3Result<()> {
+        let snapshots = client.list_snapshots(self.volume(), bucket, "", None, 1).await;
+        if !snapshots.map_err(errors::of)?.is_empty() {
+            let text = format!("Bucket {bucket} can't be deleted when it has snapshots");
+            return Err(S3Error::with_message(S3ErrorCode::BucketNotEmpty, text));
+        }
+        self.abort_all_uploads(client, bucket).await?;
+        let outcomes = Box::pin(self.delete_paths(client, bucket, directories)).await;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// Aborts all multipart uploads of a bucket before its deletion. In S3, a bucket that holds

@@ -269,9 +269,18 @@ impl Service {
         &self,
         request: S3Request<GetBucketTaggingInput>,
     ) -> S3Result<S3Response<GetBucketTaggingOutput>> {
-        let found: Option<Tagging> =
-            self.configuration(&request, &request.input.bucket, TAGS).await?;
-        let tag_set = found.ok_or_else(|| missing(S3ErrorCode::NoSuchTagSet, "tags"))?.tag_set;
+        let bucket = self.find_bucket(&request, &request.input.bucket).await?;
+        let found = match bucket.metadata.contains_key(TAGS) || bucket.tags.is_empty() {
+            true => read::<Tagging>(&bucket.metadata, TAGS)?.map(|it| it.tag_set),
+            false => Some(
+                bucket
+                    .tags
+                    .into_iter()
+                    .map(|(key, value)| Tag { key: Some(key), value: Some(value) })
+                    .collect(),
+            ),
+        };
+        let tag_set = found.ok_or_else(|| missing(S3ErrorCode::NoSuchTagSet, "tags"))?;
         Ok(S3Response::new(GetBucketTaggingOutput { tag_set }))
     }
 

@@ -152,7 +152,8 @@ impl Object {
                 (Decoder::CounterMode(Box::new(decoder)), stored)
             }
         };
-        let stored = client.read(key, stored.start, stored.end - stored.start).await;
+        let stored =
+            client.read_with_ciphertext(key, stored.start, stored.end - stored.start).await;
         let stored =
             Download::new(stored.map_err(errors::of)?, share, &client.settings().blocks).await;
         Ok(ObjectReader { stored: stored.map_err(errors::of)?, decoder, fetched: None })

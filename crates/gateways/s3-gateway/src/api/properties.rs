@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use om_proto::object::ETAG;
 use om_proto::s3::CHECKSUM;
 use om_proto::s3::{
-    COMMIT_TIME, DELETE_MARKER, INITIATOR, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID,
+    COMMIT_TIME, COPY_OF, DELETE_MARKER, INITIATOR, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID,
     VERSION_POSITION,
 };
 use ozone_client::key::gdpr;
@@ -33,6 +33,8 @@ const STORED_HEADERS: [(&str, &str); 7] = [
 ];
 /// The property with the website redirect, which a copy does not inherit.
 pub const REDIRECT: &str = "Website-Redirect-Location";
+/// The request and response header for [`COPY_OF`].
+const COPY_OF_HEADER: &str = "x-ozonide-copy-of";
 /// The prefix of the headers that carry user metadata.
 const OWN: &str = "x-amz-meta-";
 /// The prefix that escapes a user metadata name which collides with a property of the gateway or
@@ -44,8 +46,16 @@ const OWN_BYTES_MAX: usize = 2048;
 /// listed elsewhere.
 const INTERNAL: [&str; 3] = [ETAG, OBJECT_ACL, INITIATOR];
 /// The properties that belong to one version of an object, and that a copy does not inherit.
-pub const OF_VERSION: [&str; 7] =
-    [VERSION_ID, VERSION_POSITION, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
+pub const OF_VERSION: [&str; 8] = [
+    VERSION_ID,
+    VERSION_POSITION,
+    DELETE_MARKER,
+    COMMIT_TIME,
+    COPY_OF,
+    LOCK_MODE,
+    LOCK_UNTIL,
+    LEGAL_HOLD,
+];
 
 /// Returns the key properties for the standard headers and user metadata of a request.
 ///
@@ -63,6 +73,9 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
         if !value.is_empty() {
             properties.insert(property.to_owned(), value);
         }
+    }
+    if let Some(record) = headers.get(COPY_OF_HEADER).filter(|it| it.len() <= OWN_BYTES_MAX) {
+        properties.insert(COPY_OF.to_owned(), text(record));
     }
     let mut bytes = 0;
     for (name, value) in headers {
@@ -132,7 +145,8 @@ pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> H
         };
         Some((name, value.clone()))
     });
-    for (name, value) in std::iter::once(default).chain(kept) {
+    let record = properties.get(COPY_OF).map(|it| (COPY_OF_HEADER.to_owned(), it.clone()));
+    for (name, value) in std::iter::once(default).chain(kept).chain(record) {
         // Skip properties that are not valid HTTP headers; APIs other than S3 can write them.
         if let (Ok(name), Ok(value)) =
             (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))

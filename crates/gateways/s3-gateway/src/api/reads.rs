@@ -137,18 +137,10 @@ impl Selection {
         if !key.tags.is_empty() {
             headers.insert("x-amz-tagging-count", key.tags.len().into());
         }
-        let committed = commit_time(object);
-        if committed / 1000 > key.summary.modification_time.cast_unsigned() / 1000 {
-            headers.insert(COMMIT_TIME_HEADER, committed.into());
-        }
         headers.extend(customer.map(CustomerKey::headers).unwrap_or_default());
         headers
     }
 }
-
-/// The response header with the time at which the object was written, in milliseconds since 1970.
-/// It is sent only if `Last-Modified` was set to an earlier time.
-const COMMIT_TIME_HEADER: &str = "x-ozonide-commit-time";
 
 fn commit_time(Object { key, .. }: &Object) -> u64 {
     om_proto::s3::commit_time(

@@ -41,6 +41,10 @@ pub fn bad_request(code: &'static str, text: impl Into<String>) -> S3Error {
 pub fn of(error: ClientError) -> S3Error {
     let code = match &error {
         ClientError::Om(om) if has_lost_open_key(om) => S3ErrorCode::ServiceUnavailable,
+        // The default encryption was set through another gateway, after this one had cached the bucket.
+        ClientError::Om(om) if om.message.ends_with(om_proto::rejections::ENCRYPTION_REQUIRED) => {
+            S3ErrorCode::ServiceUnavailable
+        }
         ClientError::Om(om) => code_of(om.status),
         ClientError::Io(io) if io.kind() == std::io::ErrorKind::OutOfMemory => {
             S3ErrorCode::SlowDown

@@ -15,6 +15,7 @@ mod examine;
 mod inventory;
 mod range;
 pub mod read;
+pub(crate) mod rejected;
 pub mod replicas;
 pub mod reply;
 pub(crate) mod request;
@@ -22,6 +23,7 @@ mod scans;
 pub(crate) mod space;
 pub mod stream;
 mod tombstones;
+pub(crate) mod verification;
 pub mod write;
 
 use std::sync::Arc;
@@ -45,13 +47,15 @@ use crate::metrics::{self, CommandMetrics};
 use crate::pipeline::first_chunk::HeldChunks;
 use crate::security::Security;
 use backlog::Backlog;
+use rejected::RejectedChunks;
 use reply::Handled;
 use scans::Scans;
 use tombstones::Tombstones;
+use verification::StreamedBlocks;
 use write::{Origin, leaves_container_sound};
 
 pub use request::{container_id, kind};
-pub(crate) use request::{need, unsupported};
+pub(crate) use request::{need, unsupported, written_block};
 
 /// Upper limit on the sleep that an Echo command can request.
 const ECHO_SLEEP_MAX: Duration = Duration::from_secs(3);
@@ -67,6 +71,9 @@ pub struct Dispatcher {
     /// Chunks that are only in Raft logs and in memory.
     pub(crate) held_chunks: HeldChunks,
     pub(crate) backlog: Backlog,
+    pub(crate) streamed: StreamedBlocks,
+    /// The cells that were corrupted in transit.
+    rejected: Mutex<RejectedChunks>,
     outbox: Arc<Outbox>,
     close_threshold: f64,
     /// The audit log, if it is enabled.
@@ -92,6 +99,8 @@ impl Dispatcher {
             tombstones,
             held_chunks: HeldChunks::default(),
             backlog: Backlog::default(),
+            streamed: StreamedBlocks::default(),
+            rejected: Mutex::default(),
             outbox,
             close_threshold,
             audit,
@@ -147,7 +156,7 @@ impl Dispatcher {
     pub async fn serve(self: &Arc<Self>, request: Request) -> Response {
         let request = Arc::new(request);
         let place = || self.clone().place(request.clone());
-        let handled = match self.check_token(&request).await {
+        let handled = match self.check_token(&request).await.and_then(|()| self.verify(&request)) {
             Ok(()) => self.run_past_backlog(&request, place).await,
             Err(error) => Err(error),
         };
@@ -161,6 +170,12 @@ impl Dispatcher {
         let response = handled.unwrap_or_else(|error| reply::error_response(&request, &error));
         self.note(&request, &response);
         response
+    }
+
+    fn verify(&self, request: &Request) -> Result<(), StoreError> {
+        let Some(block) = written_block(request) else { return Ok(()) };
+        let verdict = verification::verify(request, &[]);
+        self.rejected.lock().review(block, request, verdict, |error| error)
     }
 
     async fn place(self: Arc<Self>, request: Arc<Request>) -> Handled {

@@ -4,6 +4,8 @@ use container_store::{Code, StoreError};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_types::ContainerId;
 
+use crate::pipeline::first_chunk::BlockKey;
+
 /// Returns a command's type, if this datanode supports it.
 ///
 /// # Errors
@@ -49,4 +51,15 @@ pub(crate) fn unsupported(kind: Type) -> StoreError {
         _ => Code::UnsupportedRequest,
     };
     StoreError::new(code, format!("{} is not supported", kind.as_str_name()))
+}
+
+/// The block that a command writes to or commits.
+pub(crate) fn written_block(request: &Request) -> Option<BlockKey> {
+    let id = match request.cmd_type() {
+        Type::WriteChunk => request.write_chunk.as_ref()?.block_id,
+        Type::PutBlock => request.put_block.as_ref()?.block_data.block_id,
+        Type::PutSmallFile => request.put_small_file.as_ref()?.block.block_data.block_id,
+        _ => return None,
+    };
+    Some((request.container_id, id.local_id))
 }

@@ -225,6 +225,19 @@ impl Endpoint {
             Some(packs) => packs,
             None => value(PACKS_SMALL_BLOCKS).is_some_and(|value| value == "true"),
         };
+        if packs
+            || services
+                .store
+                .containers()
+                .iter()
+                .any(|it| it.layout() == container_store::ChunkLayout::Packed)
+        {
+            let metadata = self.node.settings.metadata.clone();
+            ozone_daemon::tasks::spawn_blocking(move || {
+                crate::layout::set_has_packs(&metadata, true)
+            })
+            .await??;
+        }
         services.store.pack_small_blocks(packs);
         Ok(services)
     }

@@ -25,7 +25,7 @@ use rustc_hash::FxHashMap;
 use crate::dispatch::{Dispatcher, write};
 
 /// Identifies a block by its container id and local id.
-pub(super) type BlockKey = (i64, i64);
+pub(crate) type BlockKey = (i64, i64);
 
 /// Whether a command is a WriteChunk of `bytes` bytes at offset 0, without a PutBlock.
 pub(super) fn is_first_chunk(request: &Request, bytes: usize) -> bool {

@@ -28,14 +28,14 @@ use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
+use super::first_chunk::{FirstChunk, FirstChunks, is_first_chunk};
 use super::lanes::{self, Entry};
-use super::rejected::RejectedChunks;
 use super::replies::{Replies, Waiting};
 use super::small::{CommandSummary, is_small_block, whole_block};
 use super::{io, message, not_open, snapshot, to_ratis_error};
+use crate::dispatch::rejected::RejectedChunks;
 use crate::dispatch::write::{self, Origin};
-use crate::dispatch::{self, Dispatcher, reply};
+use crate::dispatch::{self, Dispatcher, reply, verification, written_block};
 use crate::heartbeat::Outbox;
 
 /// The Raft state machine of a pipeline, which applies log entries to its containers.
@@ -274,7 +274,9 @@ impl ContainerStateMachine {
         let replica_index = put.block_data.block_id.replica_index;
         let container = self.dispatcher.locate_for_block(request, replica_index)?;
         let put = write::to_put(put, Origin::Applied(index), eof);
-        self.store_first_chunks(&container, &put)
+        // The leader cannot resend a stream, so a follower that got other bytes loses its replica.
+        (self.dispatcher.streamed.verify(&put.data))
+            .and_then(|()| self.store_first_chunks(&container, &put))
             .inspect_err(|error| self.dispatcher.doubt(&container, error))?;
         Ok(Step::Put(kind, container, put))
     }
@@ -428,14 +430,33 @@ impl StateMachine for ContainerStateMachine {
         message::address(&mut request, self.group).map_err(io)?;
         let kind = dispatch::kind(&request).map_err(|error| to_ratis_error(&error))?;
         message::restore_bulk(&mut request, bulk.clone());
-        let verdict = self.check(kind, &request, &bulk);
+        let verdict = verification::verify(&request, &bulk)
+            .and_then(|()| {
+                request
+                    .put_block
+                    .as_ref()
+                    .map_or(Ok(()), |put| self.dispatcher.streamed.verify(&put.block_data))
+            })
+            .map_err(|error| to_ratis_error(&error))
+            .and_then(|()| self.check(kind, &request, &bulk));
         match written_block(&request) {
-            Some(block) => self.rejected.lock().review(block, &request, verdict)?,
+            Some(block) => {
+                self.rejected.lock().review(block, &request, verdict, |it| to_ratis_error(&it))?
+            }
             None => verdict?,
+        }
+        if request.description_checksum.is_none() {
+            request.description_checksum = chunk_checksum::description_checksum(&request);
         }
         let log = Bytes::from(request.encode_to_vec());
         let bulk = (kind == Type::WriteChunk).then_some(bulk);
         Ok(Transaction { log, bulk, context: Some(Box::new(request)) })
+    }
+
+    fn verify_received(&self, entry: &StateMachineLogEntryProto) -> Result<(), StateMachineError> {
+        let request = Request::decode(entry.log_data.clone()).map_err(io)?;
+        let bulk = entry.state_machine_entry.as_ref().map_or(&[][..], |it| &it.state_machine_data);
+        verification::verify(&request, bulk).map_err(|error| to_ratis_error(&error))
     }
 
     /// Java clients send the PutBlock of a small block right after its chunk.
@@ -742,17 +763,6 @@ fn check_order(last: Option<TermIndex>, at: TermIndex) {
 fn commits_block(request: &Request) -> bool {
     matches!(request.cmd_type(), Type::PutBlock | Type::PutSmallFile)
         || request.write_chunk.as_ref().is_some_and(|chunk| chunk.block.is_some())
-}
-
-/// The block that a command writes to or commits.
-pub(super) fn written_block(request: &Request) -> Option<BlockKey> {
-    let id = match request.cmd_type() {
-        Type::WriteChunk => request.write_chunk.as_ref()?.block_id,
-        Type::PutBlock => request.put_block.as_ref()?.block_data.block_id,
-        Type::PutSmallFile => request.put_small_file.as_ref()?.block.block_data.block_id,
-        _ => return None,
-    };
-    Some((request.container_id, id.local_id))
 }
 
 fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {

@@ -19,7 +19,6 @@ pub(crate) mod first_chunk;
 mod lanes;
 mod machine;
 pub mod message;
-mod rejected;
 mod replies;
 mod small;
 pub mod snapshot;

@@ -6,17 +6,19 @@
 //! ```
 //! Every PutBlock also goes through the Raft log, and only that one commits. The block's length is
 //! unknown until the stream ends, so each packet is written to the file before it is acknowledged,
-//! and the trailer is truncated at the end.
+//! and the trailer is truncated at the end. Each PutBlock is compared with the CRCs of the packets.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
 use bytes::{Buf, Bytes};
+use chunk_checksum::StreamCrcs;
 use container_store::{Container, ContainerStore, StoreError, is_shared};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_types::DatanodeId;
 use multiraft::GroupId;
+use parking_lot::Mutex;
 use ratis::Exception;
 use ratis::data_stream::{StreamHandler, StreamSink};
 use ratis_proto::common::RaftPeerProto;
@@ -62,7 +64,8 @@ impl StreamHandler for Streams {
             .map_err(to_exception)?
             .block_id
             .local_id;
-        let stream = BlockStream { dispatcher, request, local_id, length: 0 };
+        let crcs = dispatcher.streamed.begin((request.container_id, local_id));
+        let stream = BlockStream { dispatcher, request, local_id, length: 0, crcs };
         stream
             .on_disk(Type::StreamInit, 0, move |store, container| {
                 store.begin_stream(container, local_id)
@@ -81,6 +84,13 @@ struct BlockStream {
     request: Request,
     local_id: i64,
     length: u64,
+    crcs: Arc<Mutex<StreamCrcs>>,
+}
+
+impl Drop for BlockStream {
+    fn drop(&mut self) {
+        self.dispatcher.streamed.end((self.request.container_id, self.local_id));
+    }
 }
 
 impl BlockStream {
@@ -115,6 +125,7 @@ impl StreamSink for BlockStream {
     async fn write(&mut self, data: Bytes, sync: bool) -> Result<(), Exception> {
         let (local_id, offset, bytes) = (self.local_id, self.length, data.len() as u64);
         self.length += bytes;
+        self.crcs.lock().add(&data);
         self.on_disk(Type::StreamWrite, bytes, move |store, container| {
             store.write_stream(container, local_id, offset, &data, sync)
         })

@@ -107,6 +107,37 @@ async fn log_entries_have_no_bulk_and_no_token_but_their_pipeline() {
 }
 
 #[tokio::test]
+async fn a_write_that_was_corrupted_in_transit_enters_no_log_and_can_be_sent_again() {
+    let disks = Disks::new();
+    let (dn, mut log) = (disks.start(), Vec::new());
+    let machine = open(&disks, &dn);
+    let (write, put) = (write_chunk(1, 0, b"hello"), put_block(1, vec![chunk(1, 0, b"hello")]));
+    let mut corrupted = write.clone();
+    corrupted.write_chunk.as_mut().unwrap().data = Some(Bytes::from_static(b"jello"));
+    let rejection = |request| machine.prepare(to_message(request), None).err().unwrap().message;
+    assert!(rejection(corrupted).contains("corrupted in transit"));
+    assert!(rejection(put.clone()).contains("its chunk at offset 0 was rejected"));
+
+    let logged = machine.prepare(to_message(write.clone()), None).unwrap().log;
+    let received = |log_data: &[u8], data: &'static [u8]| {
+        let bulk = StateMachineEntryProto { state_machine_data: data.into(), ..Default::default() };
+        let entry = entry(&Bytes::copy_from_slice(log_data));
+        machine.verify_received(&StateMachineLogEntryProto {
+            state_machine_entry: Some(bulk),
+            ..entry
+        })
+    };
+    assert!(received(&logged, b"hello").is_ok() && received(&logged, b"jello").is_err());
+    let mut moved = Request::decode(logged).unwrap();
+    moved.write_chunk.as_mut().unwrap().chunk_data.as_mut().unwrap().offset = 4;
+    assert!(received(&moved.encode_to_vec(), b"hello").is_err());
+
+    for request in [write, put] {
+        assert_eq!(run(&machine, &mut log, request).await.result(), Code::Success);
+    }
+}
+
+#[tokio::test]
 async fn applying_the_log_again_changes_nothing() {
     let disks = Disks::new();
     let mut log = Vec::new();

@@ -49,7 +49,6 @@ impl Disks {
             container_bytes_max: 1 << 20,
             sync_chunks: false,
             direct_bytes_min: 512 << 10,
-            verify_on_write: true,
             verify_descriptors: true,
             reserved_fraction: 0.0001,
             min_free_bytes: 0,

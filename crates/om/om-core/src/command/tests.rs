@@ -312,6 +312,7 @@ fn block(container: i64, local: i64, length: u64) -> KeyLocation {
         token: None,
         pipeline: Some(Default::default()),
         part_number: Some(0),
+        part_iv: None,
     }
 }
 
@@ -363,7 +364,11 @@ fn create_bucket(volume: &str, name: &str, layout: BucketLayoutProto) -> OmReque
 fn create_key(key: &str, size: u64) -> OmRequest {
     let key_args = KeyArgs { data_size: Some(size), ..args(key) };
     OmRequest {
-        create_key_request: Some(Box::new(CreateKeyRequest { key_args, client_id: None })),
+        create_key_request: Some(Box::new(CreateKeyRequest {
+            key_args,
+            client_id: None,
+            ..Default::default()
+        })),
         ..kind(Type::CreateKey)
     }
 }

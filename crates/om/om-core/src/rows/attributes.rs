@@ -26,8 +26,8 @@ pub(crate) fn is_edited(file: &KeyInfo) -> bool {
     marks.iter().any(|name| get(&file.metadata, name).is_some())
 }
 
-/// Whether the writer of a file keeps stripes in its memory until the close, as for a new erasure-coded file. A writer that appends ends its
-/// block group at each hsync instead.
+/// Whether the writer of a file keeps stripes in its memory until the close, as for a new erasure-coded file before its first hsync. After that,
+/// and in an append, the writer ends its block group at each hsync instead.
 pub(crate) fn lacks_hsync(file: &KeyInfo) -> bool {
     file.ec_replication_config.is_some() && growth(file).is_none()
 }

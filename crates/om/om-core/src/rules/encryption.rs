@@ -3,12 +3,13 @@
 //!
 //! A bucket stores the name of a key that only the KMS holds. Each file has its own data key, which
 //! is stored with the file as the KMS encrypted it. The parts of an upload share the upload's data
-//! key.
+//! key, and each has an IV of its own.
 
 use om_proto::{
     BucketEncryptionInfoProto, FileEncryptionInfoProto, KeyArgs, OmRequest, Status, Type,
 };
 
+use crate::FeatureLevel;
 use crate::error::{Failure, OmError};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, uploads};
@@ -80,8 +81,8 @@ pub fn provide_data_key(request: &mut OmRequest, info: FileEncryptionInfoProto) 
     args.file_encryption_info = Some(info);
 }
 
-/// Gives a part the data key of its upload (`getFileEncryptionInfoForMpuKey`). A missing upload is
-/// reported later, by apply.
+/// Gives a part the data key of its upload, and a new IV if its client knows that form (`getFileEncryptionInfoForMpuKey`). A missing
+/// upload is reported later, by apply.
 pub(crate) fn share_with_part(
     args: &mut KeyArgs,
     bucket: &Bucket,
@@ -94,8 +95,13 @@ pub(crate) fn share_with_part(
     let upload_id = args.multipart_upload_id.as_deref().unwrap_or_default();
     match uploads::open_key(ns, bucket, &args.key_name, upload_id) {
         Ok(open) => {
-            if open.file_encryption_info.is_some() {
-                args.file_encryption_info = open.file_encryption_info;
+            if let Some(info) = open.file_encryption_info {
+                let has_own_iv = caller.rules.part_ivs
+                    && args.knows_encryption()
+                    && ns.has_level(FeatureLevel::REVOCATIONS);
+                let random = || (caller.random)().into_iter().take(info.iv.len()).collect();
+                args.part_iv = has_own_iv.then(random);
+                args.file_encryption_info = Some(info);
             }
             Ok(())
         }

@@ -37,7 +37,7 @@ use crate::rows::tables::{self, Table, parent_of};
 use crate::rows::{key, replication};
 use crate::rules::snapshots::paths::{Candidates, Directories, leaf_of};
 use crate::rules::snapshots::{self, blocks};
-use crate::rules::{parts, versions};
+use crate::rules::{parts, server_side_encryption, versions};
 
 /// Subdirectories of one directory that wait in memory at most.
 const DIRECTORIES_PER_STEP_MAX: usize = 256;
@@ -63,6 +63,7 @@ pub trait Sink {
 /// The scope does not exist, or the store failed.
 pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<(), Failure> {
     let mut scan = Scan {
+        unencrypted_left: 0,
         sink,
         matches: 0,
         is_stopped: false,
@@ -143,7 +144,12 @@ struct Scan<'a> {
     /// The ids of the bucket's deleted directories so far. Java Ozone moves their rows into checkpoints.
     deleted_directories: HashSet<u64>,
     usage: QuotaUsage,
+    /// How many more unencrypted keys of the bucket are reported; 0 unless it has a default encryption.
+    unencrypted_left: u32,
 }
+
+/// The unencrypted keys that are reported for one bucket, which may have had billions before its default encryption was set.
+const UNENCRYPTED_KEYS_MAX: u32 = 10_000;
 
 impl Scan<'_> {
     /// Scans whole tables, so that rows of deleted buckets are included.
@@ -211,8 +217,11 @@ impl Scan<'_> {
         names: Names,
     ) -> Result<Reached, DbError> {
         let (root, mut reached) = (lossy(&bucket.flat_row("")), Reached::new());
+        let is_encrypted = server_side_encryption::is_required(&bucket.info);
+        self.unencrypted_left = if is_encrypted { UNENCRYPTED_KEYS_MAX } else { 0 };
         self.keys(ns, bucket, &root, names, ReferrerKind::Key, &mut reached)?;
         self.versions_and_parts(ns, (root + names.name).as_bytes(), names)?;
+        self.unencrypted_left = 0;
         Ok(reached)
     }
 
@@ -536,6 +545,21 @@ impl Scan<'_> {
                 _ => {}
             }
             self.sink.inconsistency(found);
+        }
+        if self.unencrypted_left > 0
+            && kind != ReferrerKind::Part
+            && key.data_size > 0
+            && !server_side_encryption::is_encrypted(&key.metadata)
+        {
+            self.unencrypted_left -= 1;
+            let version =
+                if detail.is_empty() { String::new() } else { format!(" (version {detail})") };
+            let detail = format!("it is stored as plaintext{version}");
+            self.sink.inconsistency(Inconsistency::new(
+                InconsistencyKind::UnencryptedKey,
+                &*path,
+                detail,
+            ));
         }
         let (last, earlier) = key.key_location_list.split_last().unzip();
         let last = last.into_iter().flat_map(|list| &list.key_locations);

@@ -272,6 +272,8 @@ pub struct Rules {
     pub authorizer: Authorizer,
     /// Whether `hadoop.security.key.provider.path` names a KMS, so that buckets can be encrypted.
     pub key_provider: bool,
+    /// `ozone.om.mpu.part.encryption.iv.enabled`: each part of an upload to an encrypted bucket gets an IV of its own.
+    pub part_ivs: bool,
     /// `ozone.fs.hsync.enabled` and `ozone.hbase.enhancements.allowed`: open files may be read up to
     /// their last hsync, and taken over by lease recovery.
     pub hsync: bool,
@@ -319,6 +321,7 @@ impl Default for Rules {
             acls_enforced: false,
             authorizer: Authorizer::Permissive,
             key_provider: false,
+            part_ivs: true,
             hsync: false,
             lease_soft_limit_ms: 60_000,
             supergroup: crate::rules::inheritance::SUPERGROUP.to_owned(),

@@ -67,6 +67,14 @@ impl FeatureLevels {
         Agreed { level, decision, ..self.settings }
     }
 
+    /// Whether nothing holds the level, and it is still below that of this release because a member has not reported.
+    pub fn awaits_members(&self) -> bool {
+        let GroupLevel { level, decision, .. } = self.current();
+        level < FeatureLevel::CURRENT
+            && !decision.is_held
+            && self.accepted() == FeatureLevel::CURRENT
+    }
+
     /// Whether a leader can serve a request without [`review::settle`].
     pub fn is_settled(&self) -> bool {
         self.first_use.initialized() && self.current().is_decided()

@@ -69,7 +69,9 @@ pub fn export(
         let store = RocksStore::open(&path, &tables::ALL, &RocksSettings::default())?;
         om_core::usage::invalidate(&mut batch);
         store.write(batch, Durability::Synced)?;
-        Ok(store.flush()?)
+        store.flush()?;
+        let (cache, now_ms) = (TableCache::new(Arc::new(store)), crate::ids::now_ms());
+        crate::upgrade::java_guard::lift(&settings.directory, &cache, now_ms).map(drop)
     })?;
     if settings.members.len() > 1 {
         let index = applied.unwrap_or(0);

@@ -115,17 +115,28 @@ impl Finalization {
     }
 
     /// Returns the status, and the pending messages if the caller is the finalizing client. Other
-    /// clients may only read the status.
+    /// clients may only read the status. `is_rising` is whether the feature level still waits for a member.
     ///
     /// # Errors
     /// Another client is finalizing.
     pub fn report(
         &self,
         request: &FinalizeUpgradeProgressRequest,
+        is_rising: bool,
     ) -> Result<UpgradeFinalizationStatus, OmError> {
         let mut progress = self.progress.lock();
-        let is_required = request.readonly() && self.hold.awaits_finalization();
-        let stage = if is_required { Stage::FinalizationRequired } else { progress.stage };
+        // The finalizing client is not told, since Java's would wait for as long as the member is down.
+        let stage = match progress.stage {
+            _ if request.readonly() && self.hold.awaits_finalization() => {
+                Stage::FinalizationRequired
+            }
+            Stage::FinalizationDone | Stage::AlreadyFinalized
+                if request.readonly() && is_rising =>
+            {
+                Stage::FinalizationInProgress
+            }
+            stage => stage,
+        };
         let messages = if request.readonly() {
             Vec::new()
         } else {
@@ -170,22 +181,22 @@ mod tests {
         let directory = directory(LAYOUT_VERSION);
         let finalization = Finalization::new(directory.path(), LAYOUT_VERSION);
         assert_eq!(finalization.carry_out("first").unwrap(), Stage::AlreadyFinalized);
-        let seen = finalization.report(&look("anybody", false, true)).unwrap();
+        let seen = finalization.report(&look("anybody", false, true), false).unwrap();
         assert_eq!((seen.status(), seen.messages.len()), (Stage::AlreadyFinalized, 0));
-        finalization.report(&look("first", false, false)).unwrap_err();
-        finalization.report(&look("first", true, false)).unwrap();
-        finalization.report(&look("second", false, false)).unwrap_err();
+        finalization.report(&look("first", false, false), false).unwrap_err();
+        finalization.report(&look("first", true, false), false).unwrap();
+        finalization.report(&look("second", false, false), false).unwrap_err();
     }
 
     #[test]
     fn a_directory_of_an_older_layout_is_taken_to_the_newest() {
         let directory = directory(7);
         let finalization = Finalization::new(directory.path(), 7);
-        let seen = finalization.report(&look("anybody", false, true)).unwrap();
+        let seen = finalization.report(&look("anybody", false, true), false).unwrap();
         assert_eq!(seen.status(), Stage::FinalizationRequired);
         assert_eq!(finalization.carry_out("first").unwrap(), Stage::StartingFinalization);
         assert_eq!(finalization.carry_out("first").unwrap(), Stage::AlreadyFinalized);
-        let seen = finalization.report(&look("first", false, false)).unwrap();
+        let seen = finalization.report(&look("first", false, false), false).unwrap();
         assert_eq!(seen.status(), Stage::FinalizationDone);
         let reported: Vec<&str> = seen.messages.iter().map(String::as_str).collect();
         assert_eq!(
@@ -197,7 +208,9 @@ mod tests {
                 "Finalization is done."
             ]
         );
-        assert!(finalization.report(&look("first", false, false)).unwrap().messages.is_empty());
+        assert!(
+            finalization.report(&look("first", false, false), false).unwrap().messages.is_empty()
+        );
         let text = std::fs::read_to_string(directory.path().join("om/current/VERSION")).unwrap();
         assert!(text.contains("layoutVersion=9"), "{text}");
     }

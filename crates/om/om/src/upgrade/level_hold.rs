@@ -84,7 +84,8 @@ impl LevelHold {
             migration::remove_outdated(&self.directory, row.level)?;
             // Releases below this level do not read the row, and would serve the tables without their restrictions.
             let blocks = row.level >= FeatureLevel::ACCOUNT;
-            diverged::block_earlier_releases(&self.directory, "om", blocks)
+            diverged::block_earlier_releases(&self.directory, "om", blocks)?;
+            super::java_guard::follow(&self.directory, row.level)
         };
         if let Err(error) = update() {
             tracing::warn!(%error, "failed to update the files of the feature level");

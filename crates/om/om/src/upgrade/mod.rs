@@ -3,6 +3,7 @@
 
 mod features;
 mod finalization;
+pub(crate) mod java_guard;
 mod level_hold;
 mod prepared;
 
@@ -41,9 +42,15 @@ impl Upgrade {
         store: &dyn ozone_db::Store,
     ) -> anyhow::Result<Self> {
         let finalization = Finalization::new(&settings.directory, version.layout);
-        if let Some(row) = level_of(store)? {
-            finalization.hold.follow(row);
+        let row = level_of(store)?;
+        // An OM that meets no older member, such as a single one, would otherwise raise the level at once, and so rule out a rollback.
+        if version.release_level < FeatureLevel::CURRENT {
+            if let Some(row) = row.filter(|row| row.level == FeatureLevel::PREVIOUS) {
+                finalization.hold.hold(row.level)?;
+            }
+            init::record_release(&settings.directory)?;
         }
+        row.into_iter().for_each(|row| finalization.hold.follow(row));
         Ok(Self { prepared: Prepared::restore(&settings.metadata_directory, store)?, finalization })
     }
 

@@ -140,7 +140,11 @@ pub fn list_volumes(
 }
 
 pub fn create_key(key_args: KeyArgs) -> OmRequest {
-    request!(CreateKey, create_key_request, CreateKeyRequest { key_args, client_id: None })
+    request!(
+        CreateKey,
+        create_key_request,
+        CreateKeyRequest { key_args, client_id: None, ..Default::default() }
+    )
 }
 
 pub fn create_file(key_args: KeyArgs, is_recursive: bool, is_overwrite: bool) -> OmRequest {

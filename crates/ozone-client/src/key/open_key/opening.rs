@@ -12,6 +12,7 @@ use om_proto::{
 
 use super::{OpenKey, Secret};
 use crate::key::abort::AbortOnDrop;
+use crate::key::encryption::Cipher;
 use crate::key::gdpr::Encryptor;
 use crate::key::location;
 use crate::key::retries::Retries;
@@ -32,7 +33,10 @@ impl OzoneClient {
         let request = OmRequest {
             cmd_type: Type::CreateKey.into(),
             create_key_request: Some(Box::new(CreateKeyRequest {
-                key_args: create,
+                key_args: KeyArgs {
+                    knows_encryption: create.is_multipart_key().then_some(true),
+                    ..create
+                },
                 ..Default::default()
             })),
             ..Default::default()
@@ -91,7 +95,8 @@ impl OzoneClient {
         key.synced_blocks = Some(key.done.len());
         (key.blocks_before_append, key.is_merged) = (key.synced_blocks, is_merged);
         if let Some(encryption) = encryption {
-            let cipher = Box::pin(self.cipher(&encryption)).await;
+            let data_key = Box::pin(self.data_key(&encryption)).await;
+            let cipher = data_key.and_then(|key| Cipher::new(&key, &encryption.iv));
             if cipher.is_err()
                 && is_new_lease
                 && let Err(error) = Box::pin(key.close()).await
@@ -124,7 +129,10 @@ impl OzoneClient {
         crate::replication::check_writable(replication)?;
         put_replication(&mut args, replication);
         let secret = match &info.file_encryption_info {
-            Some(file) => Secret::Bucket(Box::new(Box::pin(self.cipher(file)).await?)),
+            Some(file) => {
+                let iv = info.part_iv.as_ref().unwrap_or(&file.iv);
+                Secret::Bucket(Box::new(Cipher::new(&Box::pin(self.data_key(file)).await?, iv)?))
+            }
             None => gdpr.map(Box::new).map_or(Secret::None, Secret::Gdpr),
         };
         let newest = info.key_location_list.last();

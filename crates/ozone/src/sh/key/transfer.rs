@@ -215,8 +215,9 @@ pub fn copy(session: &Session, args: &CopyArgs) -> Result<(), Failure> {
     session.block_on_transfer(async {
         let bucket = bucket::find(&client, &address).await?;
         let replication = args.replication.given_or_configured(session)?;
-        let mut reader =
-            client.verifying().read_key(&address.volume, &address.bucket, from).await?;
+        let key = client.key(&address.volume, &address.bucket, from, false).await?;
+        let length = key.summary.data_size;
+        let mut reader = client.verifying().read_with_ciphertext(key, 0, length).await?;
         let mut metadata = client.metadata_with_parts(reader.key()).await?;
         // The Ozone Manager would drop the others, but first ask for the right to set them.
         metadata.retain(|name, _| Property::of_metadata(name).is_none_or(Property::is_copied));
@@ -255,7 +256,7 @@ pub fn rewrite(session: &Session, args: RewriteArgs) -> Result<(), Failure> {
         };
         let mut writer = client.rewrite_key(&key, wanted).await?;
         let length = key.summary.data_size;
-        let mut reader = client.verifying().read(key, 0, length).await?;
+        let mut reader = client.verifying().read_with_ciphertext(key, 0, length).await?;
         pass(&mut reader, &mut writer).await?;
         Ok(writer.close().await?)
     })

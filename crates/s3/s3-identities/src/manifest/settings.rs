@@ -67,6 +67,8 @@ const LISTS: [(&str, &str); 14] = [
     ("Event", "Events"),
     ("FilterRule", "FilterRules"),
 ];
+/// The elements that select the objects of a lifecycle rule.
+const FILTERS: [&str; 2] = ["Filter", "And"];
 pub(super) const BLOCKS: [&str; 4] =
     ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
 pub(super) const OWNER_ENFORCED: &str = "BucketOwnerEnforced";
@@ -102,7 +104,7 @@ impl Setting {
                 ["object-lock", om_proto::s3::OBJECT_LOCK, "ObjectLockConfiguration"]
             }
             Self::Encryption => {
-                ["encryption", "s3.encryption", "ServerSideEncryptionConfiguration"]
+                ["encryption", om_proto::s3::ENCRYPTION, "ServerSideEncryptionConfiguration"]
             }
             Self::PublicAccessBlock => [
                 "block-public-access",
@@ -267,31 +269,55 @@ fn rename_in_queues(content: &mut Value, queue: [&str; 2], filter: [&str; 2]) {
     }
 }
 
+/// Writes a value as XML. A value of the wrong type is an error, because an element that is missing or empty widens a rule.
 pub(super) fn write_element(name: &str, value: &Value, xml: &mut String) -> Result<(), String> {
     if !name.starts_with(char::is_alphabetic)
         || !name.bytes().all(|byte| byte.is_ascii_alphanumeric())
     {
         return Err(format!("unknown field {name:?}"));
     }
-    let name = LISTS.iter().find(|(_, list)| *list == name).map_or(name, |(element, _)| element);
-    if let Value::Array(items) = value {
-        return items.iter().try_for_each(|item| write_element(name, item, xml));
+    let list = LISTS.iter().find(|(element, list)| [*element, *list].contains(&name));
+    match (value, list) {
+        (Value::Array(items), Some((element, _))) => {
+            items.iter().try_for_each(|item| write_single(element, item, xml))
+        }
+        _ => write_single(list.map_or(name, |(element, _)| element), value, xml),
     }
+}
+
+fn write_single(name: &str, value: &Value, xml: &mut String) -> Result<(), String> {
+    let is_filter = FILTERS.contains(&name);
     *xml += &format!("<{name}>");
     match value {
+        Value::Array(_) => return Err(format!("{name} must be a single value, got a list")),
+        Value::Object(fields) if fields.is_empty() && !may_be_empty(name) => {
+            return Err(format!("{name} has no value"));
+        }
         Value::Object(fields) => {
-            fields.iter().try_for_each(|(name, it)| write_element(name, it, xml))?
+            let is_empty_list = |it: &Value| it.as_array().is_some_and(Vec::is_empty);
+            if let Some((field, _)) = fields.iter().find(|(_, it)| is_filter && is_empty_list(it)) {
+                return Err(format!("{field} of a filter must not be an empty list"));
+            }
+            fields.iter().try_for_each(|(name, it)| write_element(name, it, xml))?;
+        }
+        Value::String(text) if is_filter => {
+            return Err(format!("{name} must have fields such as Prefix, got {text:?}"));
         }
         // The AWS CLI also accepts a date without a time.
         Value::String(day) if name == "Date" && day.len() == "2030-01-31".len() => {
             *xml += &format!("{}T00:00:00Z", partial_escape(day));
         }
         Value::String(text) => *xml += &partial_escape(text),
-        // A missing value is an error, because an empty `Prefix` would extend a rule to the whole bucket.
         _ => return Err(format!("{name} has no value")),
     }
     *xml += &format!("</{name}>");
     Ok(())
+}
+
+/// Whether S3 gives this element a meaning without any content.
+fn may_be_empty(name: &str) -> bool {
+    ["Filter", "S3Key", "Condition"].contains(&name)
+        || Setting::ALL.iter().any(|it| it.names()[2] == name)
 }
 
 /// Parses an XML document, and returns the content of its root element as JSON.

@@ -106,6 +106,7 @@ impl Om {
             token: None,
             pipeline: Some(Default::default()),
             part_number: Some(0),
+            part_iv: None,
         }
     }
 
@@ -198,6 +199,7 @@ pub fn create_key(key: &str, size: u64) -> OmRequest {
     let create = CreateKeyRequest {
         key_args: KeyArgs { data_size: Some(size), ..args(key) },
         client_id: None,
+        ..Default::default()
     };
     OmRequest { create_key_request: Some(Box::new(create)), ..kind(Type::CreateKey) }
 }

@@ -16,7 +16,7 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf, Versioning};
 use crate::rows::{attributes, key, names, tables};
 use crate::rules::conversion::runs;
-use crate::rules::{epoch, limits, object_model};
+use crate::rules::{epoch, limits, object_model, server_side_encryption};
 use om_proto::inode::property;
 
 /// The maximum number of blocks in the result of a concat, and below feature level 6 also for an append.
@@ -43,6 +43,7 @@ pub(in crate::command) fn prepare(
     let bucket = ns.resolve(&append.volume, &append.bucket)?;
     let (name, (volume, bucket_name)) = (bucket.new_key_name(&append.key)?, bucket.names());
     names::check_not_snapshot(&name, "create")?;
+    server_side_encryption::check_write(&bucket, &name, &[])?;
     // Older members do not check this when they apply.
     if !ns.has_level(FeatureLevel::INTEGRITY)
         && let Leaf::File(file) = bucket.leaf(ns, &name)?
@@ -121,7 +122,15 @@ pub(in crate::command) fn obstacle(
 ) -> Option<String> {
     let limit = if ns.has_level(FeatureLevel::ACCOUNT) { MERGED_BLOCKS_MAX } else { BLOCKS_MAX };
     let is_full = key::blocks(file).count() >= limit;
-    let reason = content_obstacle(bucket, file).or(striping_obstacle(ns, file)).map(str::to_owned);
+    // The new bytes would be encrypted with the key stream of those that the truncate has cut off.
+    let repeats_key_stream = file.file_encryption_info.is_some()
+        && key::metadata(file, property::TRUNCATED).is_some()
+        && ns.has_level(FeatureLevel::REVOCATIONS);
+    let reason = content_obstacle(bucket, file)
+        .or(striping_obstacle(ns, file))
+        .or(repeats_key_stream
+            .then_some("it is encrypted and was truncated; copy it to a new file"))
+        .map(str::to_owned);
     reason.or_else(|| is_full.then(|| format!("it has {limit} blocks; copy it to a new file")))
 }
 

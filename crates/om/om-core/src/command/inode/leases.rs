@@ -102,6 +102,9 @@ impl Call<'_> {
                 format!("Failed to append to {path}: {reason}"),
             );
         }
+        if self.leader.is_some() {
+            crate::rules::server_side_encryption::check_write(self.bucket, name, &[])?;
+        }
         self.check_closed(&path, "APPEND_FILE")?;
         self.leader.iter().try_for_each(|leader| grant(lease, self.ns, leader))?;
         Ok(path)

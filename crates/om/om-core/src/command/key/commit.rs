@@ -3,6 +3,7 @@
 //! Blocks of the replaced version, and blocks that were allocated but not used, go to the deleted
 //! table.
 
+use om_proto::inode::property::{self, Growth};
 use om_proto::open_file::{self, Event, Holder, State};
 use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
@@ -98,7 +99,17 @@ impl Write for CommitKeyRequest {
         if first_hsync {
             open_file::record(&mut open, Event::Sync, writer);
         }
-        let still_open = first_hsync.then(|| open.clone());
+        // Each hsync ends a block group, so the file needs the merges of one that is appended to.
+        let begins_growth = is_hsync
+            && is_own
+            && attributes::lacks_hsync(&open)
+            && !args.key_locations.is_empty()
+            && tx.ns.has_level(FeatureLevel::REVOCATIONS);
+        if begins_growth {
+            let growth = Growth::new(tx.at.index, 0).to_text();
+            attributes::set(&mut open.metadata, property::GROWTH, Some(growth));
+        }
+        let still_open = (first_hsync || begins_growth).then(|| open.clone());
         let is_abandoned =
             event == Event::FinishRecovery || args.expected_data_generation.is_some();
         // The datanodes have already acknowledged the data of such a file, so a full quota must not keep it open.

@@ -16,7 +16,9 @@ use crate::rows::key::{self, location_list};
 use crate::rows::{attributes, names, replication, tables};
 use crate::rules::object_model::{self, ObjectOperation, Writer};
 use crate::rules::quota::{self, Amount};
-use crate::rules::{Rules, encryption, implicit_directories, operation, versions};
+use crate::rules::{
+    Rules, encryption, implicit_directories, operation, server_side_encryption, versions,
+};
 
 /// The value of `expectedDataGeneration` that requires the key not to exist.
 pub(crate) const MUST_BE_ABSENT: u64 = 0;
@@ -55,14 +57,17 @@ pub(crate) fn prepare(
     if caller.rules.hsync && args.expected_data_generation.is_some_and(|of| of != MUST_BE_ABSENT) {
         check_rewritable(ns, &bucket, &args.key_name)?;
     }
+    args.part_iv = None;
     if args.is_multipart_key.unwrap_or(false) {
         if args.multipart_number.unwrap_or(0) == 0 {
             let message = "PartNumber Should be greater than zero";
             return Err(Failure::new(Status::InvalidRequest, message));
         }
+        server_side_encryption::check_part(args, &bucket, ns)?;
         encryption::share_with_part(args, &bucket, ns, caller)?;
         return blocks_of_part(args, &bucket, ns, caller.rules);
     }
+    server_side_encryption::check_write(&bucket, &args.key_name, &args.metadata)?;
     let replication = replication::of_new_key(args, &bucket.info, ns.agreed)?;
     if args.data_size.is_none_or(|size| size.cast_signed() <= 0) {
         args.data_size = Some(blocks_min * ns.agreed.block_bytes);
@@ -217,6 +222,7 @@ pub(crate) fn new_key(
         latest_version: Some(0),
         metadata: args.metadata,
         file_encryption_info: args.file_encryption_info,
+        part_iv: args.part_iv,
         acls,
         update_id: Some(at.index),
         is_file: Some(true),
@@ -264,6 +270,7 @@ fn overwriting(
         update_id: Some(at.index),
         tags: if keeps_tags { existing.tags } else { args.tags },
         file_encryption_info: args.file_encryption_info,
+        part_iv: args.part_iv,
         expected_data_generation: args.expected_data_generation,
         ..existing
     };

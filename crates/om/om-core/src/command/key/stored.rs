@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use om_proto::fields::key_info::{IS_FILE, KEY_LOCATION_LIST, METADATA};
+use om_proto::fields::key_info::{FILE_ENCRYPTION_INFO, IS_FILE, KEY_LOCATION_LIST, METADATA};
 use om_proto::object::OF_ENCRYPTED;
 use om_proto::{KeyArgs, OmResponse};
 use ozone_db::CodecError;
@@ -72,7 +72,7 @@ impl StoredKey {
         let locate = !args.head_op.unwrap_or(false);
         // A corrupt row falls back to the decoding path, which reports the error.
         let Ok(seen) = Seen::of(&row, locate) else { return Ok(None) };
-        if seen.is_sse
+        if seen.is_encrypted
             || seen.is_hsynced
             || seen.has_xattrs
             || seen.versions > 1 && args.latest_version_location()
@@ -117,9 +117,8 @@ impl Unlocated for StoredKey {
 #[derive(Default)]
 struct Seen {
     is_file: bool,
-    /// The object has server-side encryption, so its response may need a property that the row
-    /// lacks.
-    is_sse: bool,
+    /// The key is encrypted, so not every client may read it, and its response may need a property that the row lacks.
+    is_encrypted: bool,
     is_hsynced: bool,
     has_xattrs: bool,
     versions: usize,
@@ -134,9 +133,10 @@ impl Seen {
             let field = field?;
             match field.number {
                 IS_FILE => seen.is_file = field.whole.ends_with(&[1]),
+                FILE_ENCRYPTION_INFO => seen.is_encrypted = true,
                 METADATA => {
                     let (name, _) = light::property(field.bytes()?)?;
-                    seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
+                    seen.is_encrypted |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
                     seen.is_hsynced |= om_proto::open_file::names_writer(name);
                     seen.has_xattrs |= name == om_proto::inode::property::XATTRS.as_bytes();
                 }

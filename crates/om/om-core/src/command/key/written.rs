@@ -47,6 +47,7 @@ fn common_prefix(allocated: &[KeyLocation], written: &[KeyLocation]) -> usize {
 pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyLocation>) {
     let mut key = open;
     key.expected_data_generation = None;
+    let part_iv = key.part_iv.take();
     for pair in args.metadata {
         key.metadata.retain(|old| old.key != pair.key);
         key.metadata.push(pair);
@@ -74,6 +75,7 @@ pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyL
         for block in &mut written {
             block.create_version = Some(version);
             block.part_number = Some(block.part_number());
+            block.part_iv.clone_from(&part_iv);
             key::complete(block);
         }
         latest.key_locations = written;

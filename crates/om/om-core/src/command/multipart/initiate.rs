@@ -22,7 +22,8 @@ impl Write for MultipartInfoInitiateRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         let args = &mut self.key_args;
-        super::prepare(args, ns, caller)?;
+        let bucket = super::prepare(args, ns, caller)?;
+        crate::rules::server_side_encryption::check_write(&bucket, &args.key_name, &args.metadata)?;
         crate::rows::names::check_not_snapshot(&args.key_name, "create")?;
         crate::command::key::stamp_new(args, caller);
         args.multipart_upload_id = Some(upload_id(caller));

@@ -131,6 +131,7 @@ fn the_requests_of_the_recording_make_the_same_rows() {
             create_key_request: Some(Box::new(CreateKeyRequest {
                 key_args: key_args.clone(),
                 client_id: None,
+                ..Default::default()
             })),
             ..kind(Type::CreateKey)
         });

@@ -17,7 +17,7 @@ fn pairs(bytes: usize) -> Vec<KeyValue> {
 }
 
 fn with(key_args: KeyArgs) -> OmRequest {
-    let body = CreateKeyRequest { key_args, client_id: None };
+    let body = CreateKeyRequest { key_args, client_id: None, ..Default::default() };
     OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) }
 }
 

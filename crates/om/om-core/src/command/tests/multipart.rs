@@ -28,7 +28,11 @@ fn part_args(key: &str, id: &str, number: u32) -> KeyArgs {
 pub(super) fn open_part(key: &str, id: &str, number: u32, size: u64) -> OmRequest {
     let key_args = KeyArgs { data_size: Some(size), ..part_args(key, id, number) };
     OmRequest {
-        create_key_request: Some(Box::new(CreateKeyRequest { key_args, client_id: None })),
+        create_key_request: Some(Box::new(CreateKeyRequest {
+            key_args,
+            client_id: None,
+            ..Default::default()
+        })),
         ..kind(Type::CreateKey)
     }
 }

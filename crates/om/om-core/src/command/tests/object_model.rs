@@ -43,7 +43,7 @@ fn owned(user: &str, name: &str) -> KeyArgs {
 fn write(om: &mut Om, writer: (&str, Api), key_args: KeyArgs) -> KeyInfo {
     om.now += 1000;
     let (name, metadata) = (key_args.key_name.clone(), key_args.metadata.clone());
-    let body = Box::new(CreateKeyRequest { key_args, client_id: None });
+    let body = Box::new(CreateKeyRequest { key_args, client_id: None, ..Default::default() });
     let create = OmRequest { create_key_request: Some(body), ..kind(Type::CreateKey) };
     let open = send(om, writer, create).create_key_response.unwrap();
     let mut commit = commit_key(&name, &open, 5);

@@ -49,7 +49,11 @@ impl Log {
     fn open(&mut self, mut key: KeyArgs) -> (u64, KeyArgs) {
         key.key_locations = (0..self.below(3)).map(|_| self.om.block()).collect();
         let client = self.om.index;
-        let body = CreateKeyRequest { key_args: key.clone(), client_id: Some(client) };
+        let body = CreateKeyRequest {
+            key_args: key.clone(),
+            client_id: Some(client),
+            ..Default::default()
+        };
         self.log(OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) });
         key.key_locations.truncate(self.below(6));
         key.key_locations.iter_mut().for_each(|block| block.length = 7);

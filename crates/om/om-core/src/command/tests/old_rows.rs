@@ -168,7 +168,8 @@ fn buckets_of_every_layout_are_made_in_an_old_volume() {
         request.create_bucket_request.as_mut().unwrap().bucket_info.quota_in_bytes = Some(1 << 30);
         om.ok(request);
         let key_args = KeyArgs { bucket_name: "new".into(), data_size: Some(0), ..args("d/key") };
-        let body = CreateKeyRequest { key_args: key_args.clone(), client_id: None };
+        let body =
+            CreateKeyRequest { key_args: key_args.clone(), client_id: None, ..Default::default() };
         let request =
             OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) };
         let client_id = om.ok(request).create_key_response.unwrap().id();

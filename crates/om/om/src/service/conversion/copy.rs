@@ -128,6 +128,7 @@ impl<'a> Copy<'a> {
             done += written.length;
             block.block_id.block_commit_sequence_id = Some(written.block.bcsid);
             (block.length, block.part_number) = (written.length, part[0].part_number);
+            block.part_iv.clone_from(&part[0].part_iv);
             // A paced block may have outlived its token.
             self.converter
                 .access

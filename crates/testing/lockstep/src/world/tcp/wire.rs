@@ -2,6 +2,8 @@
 //!
 //! A transmission moves the bytes and brings their acknowledgment in one step, after the latency of the link.
 
+use std::collections::BTreeSet;
+
 use libc::{ECONNREFUSED, ECONNRESET, EHOSTUNREACH, EPIPE, ETIMEDOUT};
 
 use super::{BUFFER_BYTES, Network, SocketId, State};
@@ -20,6 +22,9 @@ const STALL_DURATION_MAX: Nanos = 924_600 * MILLISECOND;
 const ARP_DURATION_MAX: Nanos = 3 * SECOND;
 /// How many transmissions a second a link's bandwidth is divided into.
 const TRANSMISSIONS_PER_SECOND: u64 = 50;
+/// The shortest segment in which a bit is flipped, and the bytes on each side of it that must look random.
+const BULK_BYTES_MIN: usize = 1024;
+const SAMPLE_BYTES: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
@@ -39,11 +44,19 @@ pub struct Link {
     pub delay: Nanos,
     /// The bandwidth of each connection.
     pub bytes_per_second: u64,
+    /// In how many of the next segments with bulk data, from or to the port, a bit is flipped.
+    pub flips: (u32, u16),
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Self { loss: None, latency: 200 * MICROSECOND, delay: 0, bytes_per_second: 1_000_000_000 }
+        Self {
+            loss: None,
+            latency: 200 * MICROSECOND,
+            delay: 0,
+            bytes_per_second: 1_000_000_000,
+            flips: (0, 0),
+        }
     }
 }
 
@@ -258,6 +271,29 @@ impl Network {
         }
     }
 
+    /// Corrupts a segment if its link is to, as a faulty device does behind TCP's checksum. Only bytes that look random count as bulk data.
+    fn flip_bit(&mut self, id: SocketId, peer: SocketId, segment: &mut [u8]) {
+        let (sender, receiver) = (&self.sockets[&id], &self.sockets[&peer]);
+        let Some(Link { flips: (count @ 1.., port), .. }) =
+            self.links.get_mut(&(sender.machine, receiver.machine))
+        else {
+            return;
+        };
+        if segment.len() < BULK_BYTES_MIN
+            || ![sender, receiver].iter().any(|it| it.local.is_some_and(|at| at.port() == *port))
+        {
+            return;
+        }
+        let at =
+            SAMPLE_BYTES + self.random.below((segment.len() - 2 * SAMPLE_BYTES) as u64) as usize;
+        let is_random =
+            |sample: &[u8]| sample.iter().collect::<BTreeSet<_>>().len() > SAMPLE_BYTES * 3 / 4;
+        if is_random(&segment[at - SAMPLE_BYTES..at]) && is_random(&segment[at..][..SAMPLE_BYTES]) {
+            segment[at] ^= 1 << self.random.below(8);
+            *count -= 1;
+        }
+    }
+
     /// Moves bytes from a socket's send buffer to its peer, and returns their number.
     fn deliver(&mut self, id: SocketId, peer: SocketId, link: &Link, may_end: bool) -> usize {
         let room = link.bytes_per_transmission().min(BUFFER_BYTES - self.socket(peer).unread.len());
@@ -270,6 +306,7 @@ impl Network {
                 self.socket(id).unsent.push_front((arrival, segment.split_off(room - delivered)));
             }
             delivered += segment.len();
+            self.flip_bit(id, peer, &mut segment);
             self.socket(peer).unread.extend(&segment);
         }
         let socket = self.socket(id);

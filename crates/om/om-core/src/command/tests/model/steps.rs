@@ -301,7 +301,8 @@ impl Run {
             data_size: Some(size),
             ..args(&upload.name)
         };
-        let body = CreateKeyRequest { key_args: part_args.clone(), client_id: None };
+        let body =
+            CreateKeyRequest { key_args: part_args.clone(), client_id: None, ..Default::default() };
         let request =
             OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) };
         let open = self.subject.ask_via(via, request).create_key_response;

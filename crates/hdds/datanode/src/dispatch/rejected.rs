@@ -1,16 +1,15 @@
-//! The chunks that a pipeline's leader has rejected.
+//! The chunks that a pipeline's leader, or the datanode of an erasure-coded replica, has rejected.
 //!
-//! A client sends the chunks and the PutBlock of a block without waiting for replies. If the leader rejected one chunk for lack of space
-//! and admitted what follows, the log would commit a block with a hole, and every replica of its container would become UNHEALTHY.
+//! A client sends the chunks and the PutBlock of a block without waiting for replies. If a datanode rejected one chunk, for its
+//! checksums or for lack of space, and admitted what follows, it would commit a block with a hole, and the replica would
+//! become UNHEALTHY.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use container_store::{Code, StoreError};
 use hdds_proto::datanode::ContainerCommandRequestProto as Request;
-use multiraft::StateMachineError;
 
-use super::first_chunk::BlockKey;
-use super::to_ratis_error;
+use crate::pipeline::first_chunk::BlockKey;
 
 /// The maximum number of remembered rejections. One matters only until its client has seen it, and far fewer chunks than this are in flight.
 const CHUNKS_MAX: usize = 16_384;
@@ -25,12 +24,13 @@ pub struct RejectedChunks {
 
 impl RejectedChunks {
     /// Records the verdict on a write to `block`, and also rejects the write if it follows a rejected chunk.
-    pub fn review(
+    pub fn review<E>(
         &mut self,
         block: BlockKey,
         request: &Request,
-        mut verdict: Result<(), StateMachineError>,
-    ) -> Result<(), StateMachineError> {
+        mut verdict: Result<(), E>,
+        to_error: impl FnOnce(StoreError) -> E,
+    ) -> Result<(), E> {
         let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
         let small = request.put_small_file.as_deref().map(|small| &small.chunk_info);
         let offset = chunk.or(small).map(|chunk| chunk.offset);
@@ -39,7 +39,7 @@ impl RejectedChunks {
             let message = format!(
                 "failed to write block {local} of container {container}: its chunk at offset {hole} was rejected"
             );
-            verdict = Err(to_ratis_error(&StoreError::new(Code::UnableToFindChunk, message)));
+            verdict = Err(to_error(StoreError::new(Code::UnableToFindChunk, message)));
         }
         if let Some(offset) = offset {
             if verdict.is_ok() {
