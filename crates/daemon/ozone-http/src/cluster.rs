@@ -23,5 +23,5 @@ pub fn only_for(cluster_id: &str, pages: Pages) -> Pages {
             }
         }
     });
-    pages.map(|page| page.route_layer(check.clone()))
+    pages.map(|page| page.layer(check.clone()))
 }

@@ -48,7 +48,7 @@ impl HttpSettings {
             return pages;
         }
         let check = from_fn_with_state(Arc::new(hosts) as Hosts, check_host);
-        pages.map(|page| page.route_layer(check.clone()))
+        pages.map(|page| page.layer(check.clone()))
     }
 }
 
