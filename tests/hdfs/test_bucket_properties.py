@@ -1,5 +1,6 @@
 """Each property of a bucket through each interface: the cells of docs/reference/bucket-properties.md."""
 
+import contextlib
 import dataclasses
 import getpass
 import json
@@ -47,6 +48,7 @@ def cluster(module_clusters: Clusters) -> S3Cluster:
     kms.start()
     kms.create("key", 128)
     settings = {key: str(value) for key, value in (MASTER_KEYS | HSYNC).items()} | {"hadoop.security.key.provider.path": kms.provider}
+    settings["ozone.om.lease.soft.limit"] = "1s"
     return module_clusters.start(S3Cluster(module_clusters.binary, module_clusters.directory("cluster"), settings, "--datanodes", "5"))
 
 
@@ -108,7 +110,12 @@ def over_command(command: list[str], root: str, verbs: tuple[str, str, str], fil
 
 
 @pytest.fixture(params=INTERFACES)
-def interface(request: pytest.FixtureRequest, cluster: S3Cluster, hadoop: Client, tmp_path: pathlib.Path) -> Interface:
+def name(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+@pytest.fixture
+def interface(name: str, cluster: S3Cluster, hadoop: Client, tmp_path: pathlib.Path) -> Interface:
     ozone, file = [str(cluster.binary), "--config", str(cluster.data_directory / "conf")], tmp_path / "file"
     fs = ("-put -f -d {file} {path}", "-cat {path}", "-rm -skipTrash {path}")
     return {
@@ -118,12 +125,12 @@ def interface(request: pytest.FixtureRequest, cluster: S3Cluster, hadoop: Client
         "java": lambda: over_command(hadoop.command(FS_SHELL), f"ofs://{cluster.om}", fs, file),
         "hdfs": lambda: over_command(hadoop.command(FS_SHELL), f"hdfs://{address(cluster, 'hdfs')}", fs, file),
         "webhdfs": lambda: over_webhdfs(cluster),
-    }[request.param]()
+    }[name]()
 
 
-def new_bucket(cluster: S3Cluster, *options: str) -> Bucket:
+def new_bucket(cluster: S3Cluster, *options: str, layout: str = "FILE_SYSTEM_OPTIMIZED") -> Bucket:
     bucket = Bucket(unique("bucket"), cluster, cluster.client(getpass.getuser()))
-    cluster.ozone("sh", "bucket", "create", f"/s3v/{bucket}", "--layout", "FILE_SYSTEM_OPTIMIZED", *options)
+    cluster.ozone("sh", "bucket", "create", f"/s3v/{bucket}", "--layout", layout, *options)
     return bucket
 
 
@@ -136,11 +143,11 @@ def versions(bucket: Bucket) -> list[bytes]:
     return [bucket.get(it["Key"], VersionId=it["VersionId"]) for it in bucket.s3.list_object_versions(Bucket=bucket).get("Versions", [])]
 
 
-def test_default_encryption_admits_only_s3(request: pytest.FixtureRequest, cluster: S3Cluster, interface: Interface) -> None:
+def test_default_encryption_admits_only_s3(cluster: S3Cluster, interface: Interface, name: str) -> None:
     encrypt_by_default(bucket := new_bucket(cluster))
     bucket.s3.put_object(Bucket=bucket, Key="old", Body=(old := random.randbytes(SIZE)))
     new = random.randbytes(SIZE)
-    if request.node.callspec.params["interface"] == "s3":
+    if name == "s3":
         interface.write(bucket, "new", new)
         assert (interface.read(bucket, "old"), interface.read(bucket, "new")) == (old, new)
     else:
@@ -152,16 +159,26 @@ def test_default_encryption_admits_only_s3(request: pytest.FixtureRequest, clust
     assert not cluster.stores(old[:32]) and not cluster.stores(new[:32])
 
 
-@pytest.mark.parametrize("options", [("--bucketkey", "key"), ("--enforcegdpr",)], ids=["kms", "gdpr"])
-def test_a_bucket_key_and_gdpr_store_ciphertext_and_return_the_data(cluster: S3Cluster, interface: Interface, options: tuple[str, ...]) -> None:
-    bucket, data = new_bucket(cluster, *options), random.randbytes(SIZE)
+def test_a_kms_key_stores_ciphertext_and_returns_the_data(cluster: S3Cluster, interface: Interface) -> None:
+    bucket, data = new_bucket(cluster, "--bucketkey", "key"), random.randbytes(SIZE)
     interface.write(bucket, "key", data)
     assert not cluster.stores(data[:32])
     assert bucket.get("key") == data and interface.read(bucket, "key") == data
 
 
+def test_gdpr_admits_only_the_clients_that_apply_it(cluster: S3Cluster, interface: Interface, name: str, tmp_path: pathlib.Path) -> None:
+    bucket, data = new_bucket(cluster, "--enforcegdpr"), random.randbytes(SIZE)
+    (file := tmp_path / "source").write_bytes(data)
+    cluster.ozone("sh", "key", "put", f"/s3v/{bucket}/old", file)
+    with contextlib.nullcontext() if name in ("sh", "fs", "java") else pytest.raises(Rejected, match="GDPR"):
+        assert interface.read(bucket, "old") == data
+    with contextlib.nullcontext() if name == "sh" else pytest.raises(Rejected, match="GDPR"):
+        interface.write(bucket, "new", data)
+    assert not cluster.stores(data[:32])
+
+
 def test_versioning_and_a_default_retention_keep_what_is_overwritten_or_deleted(cluster: S3Cluster, interface: Interface) -> None:
-    (bucket := new_bucket(cluster)).set_versioning()
+    (bucket := new_bucket(cluster, layout="LEGACY")).set_versioning()
     rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
     bucket.s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule})
     bucket.s3.put_object(Bucket=bucket, Key="key", Body=b"first")
@@ -227,5 +244,6 @@ def test_hflush_in_an_erasure_coded_bucket_outlasts_the_writer_and_the_gateway(c
     assert flushed.stdout.split() == ["flushed"] * 2, flushed.stderr
     cluster.kill()
     cluster.start()
-    cluster.ozone("admin", "om", "lease", "recover", "--path", bucket.ofs("log"))
+    assert bucket.get("log") == bytes(SIZE + 10)
+    cluster.wait_for("the recovery", lambda: not cluster.attempt("admin", "om", "lease", "recover", "--path", bucket.ofs("log")).returncode)
     assert bucket.get("log") == bytes(SIZE + 10)

@@ -10,10 +10,9 @@ from tests.simulation.clients.file_system import Refused
 from tests.simulation.clients.object_store import xml
 from tests.simulation.clients.shell import shell
 from tests.simulation.oracle.objects import Key, content
-from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.outcomes import Violation
 
 BUCKET = "encrypted"
-# Both rejections name the interface to use.
 ADVICE = "through the S3 gateway"
 RULE = xml(ServerSideEncryptionConfiguration=xml(Rule=xml(ApplyServerSideEncryptionByDefault=xml(SSEAlgorithm="AES256"))))
 
@@ -64,10 +63,6 @@ class Encryption(Feature):
                         return
         except Refused:
             return
-        except Failed as failure:
-            if ADVICE in str(failure):
-                return
-            raise
         raise Violation("bytes: an interface ignores the encryption of a bucket", f"{path} through {type(client).__name__} or the shell")
 
     def roll_back(self, since: float) -> None:

@@ -12,7 +12,7 @@ from tests.simulation.run import Run
 # The entries of a directory, each with its length, or with `None` if it is a directory. The listing of a file has one entry, named "".
 Listing = dict[str, int | None]
 # These refusals have no exception class of their own, so only their messages identify them.
-INVALID_RENAME = re.compile("[Rr]ename destination|must both be directories|the parent is a file")
+REFUSAL = re.compile("[Rr]ename destination|must both be directories|the parent is a file|through the S3 gateway")
 
 
 class Refused(Exception):
@@ -50,7 +50,7 @@ def require(has_succeeded: object) -> None:
 def java_error(class_name: str, message: str) -> Exception:
     """Converts a Java exception. A plain `IOException` becomes `Failed`, because the call may or may not have taken effect."""
     kind = class_name.rpartition(".")[2].removesuffix("Exception")
-    return Failed(message) if kind in ("IO", "RpcServer") and not INVALID_RENAME.search(message) else Refused(kind, message)
+    return Failed(message) if kind in ("IO", "RpcServer") and not REFUSAL.search(message) else Refused(kind, message)
 
 
 @contextlib.contextmanager

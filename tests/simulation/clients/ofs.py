@@ -7,7 +7,7 @@ import subprocess
 import threading
 from typing import Any
 
-from tests.simulation.clients.file_system import INVALID_RENAME, Listing, Refused, logged_request, require
+from tests.simulation.clients.file_system import REFUSAL, Listing, Refused, logged_request, require
 from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
 from tests.simulation.outcomes import Failed, Violation
 from tests.simulation.run import Run
@@ -43,7 +43,7 @@ class Ofs:
         if not (error := reply.get("error")):
             return reply["value"]
         message = f"{error['status'] or ''} {error['message']}".strip()
-        if error["kind"] in FAILURES and error["status"] != "KEY_RENAME_ERROR" and not INVALID_RENAME.search(message):
+        if error["kind"] in FAILURES and error["status"] != "KEY_RENAME_ERROR" and not REFUSAL.search(message):
             raise Failed(message)
         raise Refused(error["kind"], message)
 

@@ -179,6 +179,7 @@ impl Blocks {
             ..LocatedBlocks::default()
         };
         file.key().check_readable()?;
+        file.key().check_size_is_exact()?;
         if file.length() == 0 {
             return Ok(without_blocks);
         }

@@ -165,6 +165,20 @@ impl Key {
         Err(ClientError::Invalid(format!("failed to read /{volume}/{bucket}/{name}: {reason}")))
     }
 
+    /// Checks that the key's size is the length of its data, which a server has to announce before it sends them.
+    ///
+    /// # Errors
+    /// It is encrypted for GDPR, so its size includes padding.
+    pub fn check_size_is_exact(&self) -> Result<(), ClientError> {
+        if self.encryption.is_some() || gdpr::decryptor(&self.metadata)?.is_none() {
+            return Ok(());
+        }
+        let KeySummary { volume, bucket, name, .. } = &self.summary;
+        Err(ClientError::Invalid(format!(
+            "failed to read /{volume}/{bucket}/{name}: it is encrypted for GDPR, so read it with `ozone sh key get`"
+        )))
+    }
+
     /// Rejects a read of a closed key that lacks blocks. It is unknown which ones, so no offset can be trusted.
     pub(super) fn check_blocks(&self, offset: u64, length: u64) -> Result<(), ClientError> {
         let KeySummary { volume, bucket, name, data_size, .. } = &self.summary;

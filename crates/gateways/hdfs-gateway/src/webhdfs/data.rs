@@ -67,6 +67,7 @@ pub async fn open(
     let (offset, length) =
         (call.number("offset")?.unwrap_or(0), call.number("length")?.unwrap_or(u64::MAX));
     let file = namespace.open(&namespace.resolve(&call.path).await?).await?;
+    file.key().check_size_is_exact()?;
     if offset > file.length() {
         return Err(Class::EndOfFile.with(format!(
             "Offset {offset} is past the end of {}, at {}",

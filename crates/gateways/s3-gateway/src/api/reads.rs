@@ -20,7 +20,7 @@ use crate::api::data::{Object, ObjectReader};
 use crate::api::{properties, storage, versions};
 use crate::http::checksums;
 use crate::http::conditions::Conditions;
-use crate::http::part_checksums;
+use crate::http::{errors, part_checksums};
 use crate::metrics::Metrics;
 use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
@@ -230,6 +230,7 @@ impl Service {
         let on_lookup = |latency| self.metrics.gets.metadata.took(latency);
         let Found { object, selected, headers, version_id, expiration } =
             self.find_for_read(&client, &request, on_lookup).await?;
+        object.key.check_size_is_exact().map_err(errors::of)?;
         let summary = &object.key.summary;
         let storage_class = storage::response_header(summary.replication);
         let (etag, modified) = (summary.etag.clone(), summary.modification_time);

@@ -1,7 +1,7 @@
 //! Keeps encryption intact for every interface, although only some clients apply it.
 //!
 //! Only the S3 gateway encrypts and decrypts with SSE-S3, SSE-KMS and SSE-C. Any other client would take the ciphertext for the data, and
-//! would store plaintext. A client that ignores the IVs of parts would decrypt them to wrong bytes.
+//! would store plaintext. A client that ignores the IVs of parts would decrypt them to wrong bytes. Only `ozone sh key put` encrypts for GDPR.
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::rejections::{ENCRYPTED, ENCRYPTION_REQUIRED};
@@ -29,15 +29,29 @@ fn unsupported(verb: &str, name: &str, reason: &str) -> OmError {
     OmError::new(Status::NotSupportedOperation, format!("Failed to {verb} {name}: {reason}"))
 }
 
-/// Rejects a new key, an upload or an append that would store plaintext against the bucket's default encryption.
+fn has_gdpr(metadata: &[KeyValue]) -> bool {
+    attributes::get(metadata, "gdprEnabled").is_some_and(|it| it.eq_ignore_ascii_case("true"))
+}
+
+/// Rejects a new key, an upload or an append that would store plaintext against the bucket's default encryption or its GDPR flag.
 pub(crate) fn check_write(
     bucket: &Bucket,
     name: &str,
     metadata: &[KeyValue],
 ) -> Result<(), OmError> {
-    match is_required(&bucket.info) && !is_encrypted(metadata) {
-        true => Err(unsupported("write", name, ENCRYPTION_REQUIRED)),
-        false => Ok(()),
+    let info = &bucket.info;
+    if is_encrypted(metadata) || info.beinfo.is_some() {
+        Ok(())
+    } else if is_required(info) {
+        Err(unsupported("write", name, ENCRYPTION_REQUIRED))
+    } else if has_gdpr(&info.metadata) && !has_gdpr(metadata) {
+        Err(unsupported(
+            "write",
+            name,
+            "its bucket enforces GDPR, so write it with `ozone sh key put`",
+        ))
+    } else {
+        Ok(())
     }
 }
 
