@@ -1,6 +1,9 @@
-"""An OM of an HA service returns to Java Ozone, although nobody has lowered the feature level."""
+"""Daemons return to Java Ozone, although nobody has prepared for that."""
+
+import pytest
 
 from tests.harness.clusters import Clusters
+from tests.harness.process import run
 from tests.interop.deployment import NO_DELETION, Mixed
 from tests.interop.shell import connect
 from tests.interop.writer import Writer
@@ -28,3 +31,28 @@ def test_the_leader_lowers_the_feature_level_and_no_write_fails(clusters: Cluste
 
     ours.retry("admin om transfer -n om3", SECONDS_MAX)
     writer.verify(ours)
+
+
+@pytest.mark.parametrize(
+    ("name", "error", "repair"),
+    [("om1", "1009", "om snapshot export"), ("dn1", "DATANODE_WITH_PACKS", "datanode unpack")],
+    ids=["snapshots", "packs"],
+)
+def test_java_starts_only_once_it_would_destroy_nothing(clusters: Clusters, name: str, error: str, repair: str) -> None:
+    cluster = Mixed(clusters.binary, clusters.root, SETTINGS | {"ozonide.datanode.small.blocks.packed": "true"})
+    cluster.java = set()
+    clusters.start(cluster)
+    ours = connect(clusters, cluster, "ours")
+    content = ours.random_file("small", 1000)
+    for line in ("sh volume create /returns", f"sh bucket create {BUCKET}", f"sh key put {BUCKET}/k small", f"sh snapshot create {BUCKET} monday"):
+        ours.retry(line, SECONDS_MAX)
+
+    cluster.swap(name)
+    assert cluster.processes.pop(name).child.wait(SECONDS_MAX) != 0
+    assert error in cluster.log(name)
+
+    run(clusters.binary, *cluster.config(name), "repair", *repair.split())
+    cluster.start_daemon(name)
+    cluster.wait_for("Java's web port", lambda: "HTTP server of" in cluster.log(name), cluster.processes[name])
+    ours.retry(f"sh key info {BUCKET}/k", SECONDS_MAX)
+    ours.assert_content(f"{BUCKET}/k", content)

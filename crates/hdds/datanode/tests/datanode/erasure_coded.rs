@@ -203,14 +203,13 @@ async fn a_rejected_write_leaves_nothing_and_cells_go_only_to_their_index() {
     let cell = |to, offset, data: &'static [u8]| {
         commands(0, to).write_cell(chunk(0, offset, b"hello"), Bytes::from_static(data))
     };
+    let commit = || commands(0, (1, 1)).put_group_block(vec![chunk(0, 0, b"hello")], 5, true);
     let rejected = [
         (cell((7, 1), 0, b"hello"), Code::InvalidArgument),
         (cell((1, 1), 1024, b"hello"), Code::ContainerNotFound),
+        (commit(), Code::ContainerNotFound),
         (cell((1, 1), 0, b"jello"), Code::ChecksumMismatch),
-        (
-            commands(0, (1, 1)).put_group_block(vec![chunk(0, 0, b"hello")], 5, true),
-            Code::ContainerNotFound,
-        ),
+        (commit(), Code::UnableToFindChunk),
     ];
     for (request, code) in rejected {
         assert_eq!(group.on(1).serve(request).await.result(), code);

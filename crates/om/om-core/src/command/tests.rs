@@ -262,7 +262,7 @@ impl Om {
     fn info(&self, key: &str) -> OmResponse {
         self.read(OmRequest {
             get_key_info_request: Some(Box::new(GetKeyInfoRequest {
-                key_args: args(key),
+                key_args: KeyArgs { knows_encryption: Some(true), ..args(key) },
                 ..Default::default()
             })),
             ..kind(Type::GetKeyInfo)
