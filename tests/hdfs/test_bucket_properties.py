@@ -210,6 +210,19 @@ def test_a_copy_keeps_its_encryption_or_fails(cluster: S3Cluster) -> None:
     assert bucket.keys() == ["a", "c"] and bucket.get("c") == b"a"
 
 
+def test_a_copy_between_gdpr_and_server_side_encryption_is_readable(cluster: S3Cluster, tmp_path: pathlib.Path) -> None:
+    gdpr, plain, encrypted = new_bucket(cluster, "--enforcegdpr"), new_bucket(cluster), new_bucket(cluster)
+    encrypt_by_default(encrypted)
+    (file := tmp_path / "file").write_bytes(b"data")
+    cluster.ozone("sh", "key", "put", f"/s3v/{gdpr}/a", file)
+    for target in (plain, encrypted):
+        target.s3.copy_object(Bucket=target, Key="a", CopySource={"Bucket": gdpr, "Key": "a"})
+        assert target.get("a") == b"data"
+    gdpr.s3.put_object(Bucket=gdpr, Key="b", Body=b"data", ServerSideEncryption="AES256")
+    cluster.ozone("sh", "key", "cp", f"/s3v/{gdpr}", "b", "c")
+    assert gdpr.get("c") == b"data"
+
+
 def test_fsck_lists_what_was_stored_before_the_encryption(cluster: S3Cluster) -> None:
     (bucket := new_bucket(cluster)).put("before")
     encrypt_by_default(bucket)
@@ -217,9 +230,12 @@ def test_fsck_lists_what_was_stored_before_the_encryption(cluster: S3Cluster) ->
     assert re.findall(r"UNENCRYPTED_KEY.*/(before|after)", cluster.ozone("admin", "fsck", f"/s3v/{bucket}")) == ["before"]
 
 
-def test_no_disk_is_created_in_a_bucket_with_default_encryption(cluster: S3Cluster) -> None:
+def test_disks_and_default_encryption_exclude_each_other(cluster: S3Cluster) -> None:
     encrypt_by_default(bucket := new_bucket(cluster))
     assert "server-side encryption" in cluster.attempt("disk", "create", f"/s3v/{bucket}/disk", "--size", "1GB").stderr
+    cluster.ozone("disk", "create", f"/s3v/{(bucket := new_bucket(cluster))}/disk", "--size", "1GB")
+    with pytest.raises(botocore.exceptions.ClientError, match="holds block volumes"):
+        encrypt_by_default(bucket)
 
 
 def test_parts_share_no_key_stream_and_survive_a_conversion(cluster: S3Cluster, hadoop: Client) -> None:
@@ -234,6 +250,7 @@ def test_parts_share_no_key_stream_and_survive_a_conversion(cluster: S3Cluster, 
         assert over_webhdfs(cluster).read(bucket, "key") == part * 2
         assert "Java Ozone 2.3" in hadoop.attempt(FS_SHELL, "-cat", bucket.ofs("key")).stderr
         cluster.ozone("sh", "bucket", "convert", f"/s3v/{bucket}", *EC, "--wait")
+    assert f"/s3v/{bucket} has encrypted parts" in cluster.attempt("admin", "om", "lower-feature-level", "6").stderr
 
 
 def test_hflush_in_an_erasure_coded_bucket_outlasts_the_writer_and_the_gateway(cluster: S3Cluster, hadoop: Client) -> None:

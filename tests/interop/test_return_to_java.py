@@ -35,7 +35,7 @@ def test_the_leader_lowers_the_feature_level_and_no_write_fails(clusters: Cluste
 
 @pytest.mark.parametrize(
     ("name", "error", "repair"),
-    [("om1", "1009", "om snapshot export"), ("dn1", "DATANODE_WITH_PACKS", "datanode unpack")],
+    [("om1", "JAVA_OZONE_WOULD_LOSE_DATA", "om snapshot export"), ("dn1", "DATANODE_WITH_PACKS", "datanode unpack")],
     ids=["snapshots", "packs"],
 )
 def test_java_starts_only_once_it_would_destroy_nothing(clusters: Clusters, name: str, error: str, repair: str) -> None:
@@ -47,6 +47,7 @@ def test_java_starts_only_once_it_would_destroy_nothing(clusters: Clusters, name
     for line in ("sh volume create /returns", f"sh bucket create {BUCKET}", f"sh key put {BUCKET}/k small", f"sh snapshot create {BUCKET} monday"):
         ours.retry(line, SECONDS_MAX)
 
+    ours.run("admin om lower-feature-level 1")
     cluster.swap(name)
     assert cluster.processes.pop(name).child.wait(SECONDS_MAX) != 0
     assert error in cluster.log(name)

@@ -345,6 +345,38 @@ def test_suspended_versioning_arrives_suspended(s3: Client, bucket: Bucket) -> N
     assert "Suspended only in the source" in expect_import(bucket, 255, "1 different", "--verify")
 
 
+def test_a_target_keeps_its_versioning_and_its_versions(s3: Client, bucket: Bucket) -> None:
+    bucket.set_versioning("Suspended")
+    bucket.put("k")
+    s3.create_bucket(Bucket=(copy := copy_of(bucket)))
+    s3.put_object(Bucket=copy, Key="k", Body=b"precious")
+    copy.set_versioning()
+    assert "stays enabled" in expect_import(bucket, 0, "^1 copied", "--overwrite")
+    assert (copy.get("k"), copy.get("k", VersionId="null")) == (b"k", b"precious")
+
+
+def test_a_new_bucket_of_the_same_name_is_another_source(s3: Client, bucket: Bucket) -> None:
+    bucket.put("k")
+    assert_imported(bucket, "^1 copied")
+    s3.delete_object(Bucket=bucket, Key="k")
+    s3.delete_bucket(Bucket=bucket)
+    time.sleep(1)
+    s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="k", Body=b"fresh")
+    assert "kept" in expect_import(bucket, 255, "^0 copied")
+    assert copy_of(bucket).get("k") == b"k"
+
+
+def test_an_equal_object_follows_the_source_after_one_overwrite(s3: Client, bucket: Bucket) -> None:
+    s3.create_bucket(Bucket=copy_of(bucket))
+    for it in (bucket, copy_of(bucket)):
+        it.put("k")
+    for summary in ("^1 copied", "^0 copied"):
+        expect_import(bucket, 0, summary, "--overwrite")
+    s3.put_object(Bucket=bucket, Key="k", Body=b"changed")
+    assert_imported(bucket, "^1 copied")
+
+
 def test_keys_that_the_source_does_not_list_are_copied_from_a_file(bucket: Bucket, tmp_path) -> None:
     class Hiding(JavaGateway):
         def listing(self, query):

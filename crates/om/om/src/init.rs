@@ -20,7 +20,6 @@ use uuid::Uuid;
 use crate::archive::{DEFAULT_MARK, archives_by_default};
 use crate::ids::now_ms;
 use crate::settings::Settings;
-use crate::upgrade::java_guard;
 use crate::users;
 
 /// What `om --init` did.
@@ -202,9 +201,7 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
         bail!("{} does not belong to an Ozone Manager", path.display());
     }
     let layout: u32 = match pairs.get("layoutVersion") {
-        Some(text) => {
-            java_guard::layout(text.parse().with_context(|| format!("layoutVersion {text:?}"))?)
-        }
+        Some(text) => text.parse().with_context(|| format!("layoutVersion {text:?}"))?,
         None => 0,
     };
     if layout > LAYOUT_VERSION {
@@ -235,7 +232,7 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
 /// # Errors
 /// The file is gone, or cannot be written.
 pub(crate) fn set_layout_version(directory: &Path, layout: u32) -> anyhow::Result<()> {
-    edit(directory, "layoutVersion", |stored| java_guard::with_layout(stored, layout))
+    edit(directory, "layoutVersion", layout)
 }
 
 /// Records that this release has run on the directory.
@@ -243,14 +240,14 @@ pub(crate) fn set_layout_version(directory: &Path, layout: u32) -> anyhow::Resul
 /// # Errors
 /// The file is gone, or cannot be written.
 pub(crate) fn record_release(directory: &Path) -> anyhow::Result<()> {
-    edit(directory, RELEASE_LEVEL, |_| FeatureLevel::CURRENT.number())
+    edit(directory, RELEASE_LEVEL, FeatureLevel::CURRENT.number())
 }
 
-fn edit(directory: &Path, key: &str, change: impl FnOnce(u32) -> u32) -> anyhow::Result<()> {
+fn edit(directory: &Path, key: &str, number: u32) -> anyhow::Result<()> {
     let path = version_path(directory);
     let mut pairs = properties::read(&path)?
         .with_context(|| format!("{} is missing; run `ozone om --init`", path.display()))?;
-    pairs.insert(key.to_owned(), change(value(&pairs, key).unwrap_or(0)).to_string());
+    pairs.insert(key.to_owned(), number.to_string());
     properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))
 }
 

@@ -153,9 +153,7 @@ pub fn restore(
         description: vec![backup.description()],
         cluster_id: &backup.cluster_id,
         service: backup.om_service.as_deref(),
-        layout: backup
-            .layout_version("om/current/VERSION")?
-            .map(crate::upgrade::java_guard::layout),
+        layout: backup.layout_version("om/current/VERSION")?,
         held_level: held.map(|(level, _)| level.number()),
         revoked,
         index: &|| index_of(backup),

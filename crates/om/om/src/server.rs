@@ -287,10 +287,7 @@ impl Om {
         let settings = self.service.settings.clone();
         let stop = move || {
             buffer.stop().and_then(|()| om_core::parts::export(&**tables.store()))?;
-            let now_ms = settings.clock.now().earliest_ms();
-            if let Some(data) =
-                crate::upgrade::java_guard::lift(&settings.directory, &tables, now_ms)?
-            {
+            if let Some(data) = crate::upgrade::java_guard::lift(&settings, &tables)? {
                 tracing::info!(
                     "Java Ozone must not start on this directory (docs/deploy/migrate.md). {data}"
                 );

@@ -318,21 +318,20 @@ impl Session<'_> {
         } else {
             self.read_key(caller, name, skipped).await.map_err(|error| error.to_string())
         };
-        agree_on_access(model.read_access(caller, name, version), &data.clone().map(drop))?;
-        let Ok(data) = data else { return Ok(()) };
+        let access = model.read_access(caller, name, version);
         if caller.api != Api::S3 && properties.encryption.is_some() {
-            ensure!(
-                expected.len() < 16 || !data.windows(16).take(200).any(|it| *it == expected[..16]),
-                "the plaintext is stored"
-            );
-        } else {
-            ensure!(
-                data == expected,
-                "{} bytes, beginning with {:?}, are not those of {object:?}",
-                data.len(),
-                data.slice(..data.len().min(24))
-            );
+            let Err(error) = data else { anyhow::bail!("an encrypted object is read without S3") };
+            let is_admitted = error.ends_with(om_proto::rejections::ENCRYPTED);
+            return agree_on_access(access, &if is_admitted { Ok(()) } else { Err(error) });
         }
+        agree_on_access(access, &data.clone().map(drop))?;
+        let Ok(data) = data else { return Ok(()) };
+        ensure!(
+            data == expected,
+            "{} bytes, beginning with {:?}, are not those of {object:?}",
+            data.len(),
+            data.slice(..data.len().min(24))
+        );
         Ok(())
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct Buckets {
     pub versioned: bool,
     /// Whether the source's versioning is suspended.
     pub is_suspended: bool,
+    /// Whether the target's is to be suspended too. The import never takes versioning from a target that has it.
+    pub suspends_target: bool,
     /// Whether the source has Object Lock; `None` if reading that is denied.
     pub has_locks: Option<bool>,
     pub target_exists: bool,
@@ -55,10 +57,14 @@ impl Buckets {
             // A user who may not list the bucket may still write to it.
             Err(error) => status_of(&error).ok_or(error)? != StatusCode::NOT_FOUND,
         };
+        let is_suspended = versioning == Some(SUSPENDED);
+        let suspends_target =
+            is_suspended && !(target_exists && self::versioning(target).await? == Some(ENABLED));
         let encryption = target.setting("encryption").await.ok().flatten();
         Ok(Self {
             versioned: versioning.is_some(),
-            is_suspended: versioning == Some(SUSPENDED),
+            is_suspended,
+            suspends_target,
             has_locks,
             target_exists,
             target_encryption: encryption.filter(|it| it.contains("<Rule>")),
@@ -116,6 +122,10 @@ impl Run<'_> {
         }
         if self.buckets.versioned && !self.buckets.is_suspended {
             self.enable_versioning().await?;
+        } else if self.buckets.is_suspended && !self.buckets.suspends_target {
+            self.warn(
+                "the source's versioning is suspended, but the target's stays enabled".to_owned(),
+            );
         }
         for (subresource, sign, name) in NOT_COPIED {
             let is_set = async |store: &Store| {

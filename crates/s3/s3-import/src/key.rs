@@ -1,5 +1,7 @@
 //! The import of one key: what is copied, what is updated, and what stays in the target.
 
+use std::sync::atomic::Ordering;
+
 use anyhow::{bail, ensure};
 use http::{HeaderMap, Method, StatusCode};
 
@@ -68,6 +70,16 @@ impl Run<'_> {
         Ok(self.supersedes(latest, &head, stored))
     }
 
+    /// Whether `--overwrite` writes the target's object again even if it has the source's data, so that later changes may replace it.
+    async fn adopts(&self, latest: &Version, target: &[Stored]) -> anyhow::Result<bool> {
+        Ok(self.import.overwrite
+            && !self.buckets.versioned
+            && !latest.is_directory()
+            && !target.is_empty()
+            && !self.drops_records.load(Ordering::Relaxed)
+            && !self.may_follow(latest, target).await?)
+    }
+
     pub(crate) async fn copy_key(&self, source: &[Version]) -> anyhow::Result<Outcome> {
         let mut first_missing = None;
         // Each attempt looks the key up again: a request that seemed to fail may have created a version.
@@ -85,7 +97,8 @@ impl Run<'_> {
         let mut copies = history::align(source, &target);
         // An ETag can outlast its data, so a copy of this source is judged by its record.
         let origin = target.last().and_then(Stored::origin).filter(|_| !self.buckets.versioned);
-        if origin.is_some_and(|it| it.is_outdated(&self.buckets.source_id, latest)) {
+        let adopts = self.adopts(latest, &target).await?;
+        if adopts || origin.is_some_and(|it| it.is_outdated(&self.buckets.source_id, latest)) {
             copies.clear();
         }
         if let Some(own) = target.last().filter(|_| history::has_own_latest(&copies, &target)) {
@@ -93,9 +106,13 @@ impl Run<'_> {
             if self.import.overwrite || is_behind && self.may_follow(latest, &target).await? {
                 copies.truncate(source.len() - 1);
             } else if self.buckets.versioned {
-                bail!(
-                    "the target has versions that the source lacks; --overwrite adds the source's as newer versions"
-                );
+                let replaces = self.buckets.suspends_target && is_null_version_only(source);
+                let effect = if replaces {
+                    "replaces its version null"
+                } else {
+                    "adds the source's as newer versions"
+                };
+                bail!("the target has versions that the source lacks; --overwrite {effect}");
             } else if self.has_same_data(latest, &own.version).await? {
                 copies = vec![0];
             } else {
@@ -115,7 +132,7 @@ impl Run<'_> {
         }
         let mut current = target.last().and_then(|latest| latest.version.etag.clone());
         let first_missing = *first_missing.get_or_insert(done);
-        if done < source.len() && self.buckets.is_suspended && !is_null_version_only(source) {
+        if done < source.len() && self.buckets.suspends_target && !is_null_version_only(source) {
             self.enable_versioning().await?;
         }
         for version in &source[done..] {
@@ -126,6 +143,10 @@ impl Run<'_> {
             let properties = self.source_properties(version).await?;
             current = Some(self.copy_object(version, &properties, current.as_deref()).await?);
             unreadable.extend(properties.unreadable);
+        }
+        if adopts && self.target_object(&latest.key).await?.is_some_and(|it| it.origin().is_none())
+        {
+            self.drops_records.store(true, Ordering::Relaxed);
         }
         unreadable.sort_unstable();
         unreadable.dedup();

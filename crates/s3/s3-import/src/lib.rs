@@ -102,6 +102,8 @@ struct Run<'a> {
     has_other_etags: AtomicBool,
     /// The objects that were copied although they do not match their ETags.
     mismatches: AtomicUsize,
+    /// Whether the target was seen to store no record of a copy's origin.
+    drops_records: AtomicBool,
     versioning_enabled: OnceCell<()>,
     target_can_encrypt: OnceCell<bool>,
 }
@@ -117,7 +119,7 @@ impl Import {
         let mut tally = Tally::default();
         // Where versioning is suspended, a key with only the version `null` gets that in the target too, so that a write replaces it.
         let is_late =
-            |history: &[Version]| run.buckets.is_suspended && is_null_version_only(history);
+            |history: &[Version]| run.buckets.suspends_target && is_null_version_only(history);
         let copy =
             async |history: Vec<Version>, wants_late: bool| match is_late(&history) == wants_late {
                 true => run.copy_key(&history).await,
@@ -126,7 +128,7 @@ impl Import {
         let copied = run
             .each_key(&self.source, async |it| copy(it, false).await, &mut tally, &mut report)
             .await;
-        if run.buckets.is_suspended {
+        if run.buckets.suspends_target {
             let suspended = run.suspend_versioning().await;
             copied.and(suspended)?;
             run.each_key(&self.source, async |it| copy(it, true).await, &mut tally, &mut report)
@@ -169,6 +171,7 @@ impl<'a> Run<'a> {
             warnings: Mutex::default(),
             has_other_etags: AtomicBool::new(false),
             mismatches: AtomicUsize::new(0),
+            drops_records: AtomicBool::new(false),
             versioning_enabled: OnceCell::new(),
             target_can_encrypt: OnceCell::new(),
         })

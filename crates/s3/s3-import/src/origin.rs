@@ -10,20 +10,14 @@ use crate::store::{header, pair};
 
 pub(crate) const HEADER: &str = "x-ozonide-copy-of";
 
+const DERIVED_ETAG: &str = "-key";
+
 /// Identifies a bucket across runs.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct BucketId {
     pub name: String,
-    pub endpoint: String,
     /// Its creation date, or the store's host name if that cannot be read. It stays the same behind a proxy.
     pub created: String,
-}
-
-impl BucketId {
-    fn is(&self, other: &Self) -> bool {
-        self.name == other.name
-            && (self.endpoint == other.endpoint || self.created == other.created)
-    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,26 +66,22 @@ impl Origin {
             )
         };
         let origin = Self {
-            bucket: BucketId {
-                name: text("bucket")?,
-                endpoint: text("endpoint")?,
-                created: text("created")?,
-            },
+            bucket: BucketId { name: text("bucket")?, created: text("created")? },
             depth: text("depth")?.parse().ok()?,
             key: text("key")?,
             size: text("size")?.parse().ok()?,
             state: text("state")?,
         };
-        // A file system client that changes the data removes the ETag.
+        // A file system client that changes the data removes the ETag, and the gateway then derives one.
+        let is_of_s3 = |etag: &String| !etag.is_empty() && !etag.ends_with(DERIVED_ETAG);
         let is_unchanged = origin.size == version.size
-            && (version.is_directory() || version.etag.as_ref().is_some_and(|it| !it.is_empty()));
+            && (version.is_directory() || version.etag.as_ref().is_some_and(is_of_s3));
         (is_unchanged && origin.key == digest(&version.key)).then_some(origin)
     }
 
     pub fn header_value(&self) -> anyhow::Result<HeaderValue> {
         let pairs = [
             pair("bucket", &self.bucket.name),
-            pair("endpoint", &self.bucket.endpoint),
             pair("created", &self.bucket.created),
             pair("depth", &self.depth.to_string()),
             pair("key", &self.key),
@@ -108,13 +98,13 @@ impl Origin {
 
     /// Whether the copy was made of another state of this object of `bucket`.
     pub fn is_outdated(&self, bucket: &BucketId, source: &Version) -> bool {
-        self.bucket.is(bucket) && !self.names(source) && !source.is_directory()
+        self.bucket == *bucket && !self.names(source) && !source.is_directory()
     }
 
     /// Whether a copy with this record replaces the one with `earlier`. That needs the same source bucket. The source must also be no
     /// further from an original than before, since it could otherwise have been filled from the target.
     pub fn supersedes(&self, earlier: &Self) -> bool {
-        self.bucket.is(&earlier.bucket) && self.depth <= earlier.depth
+        self.bucket == earlier.bucket && self.depth <= earlier.depth
     }
 }
 
@@ -122,8 +112,8 @@ impl Origin {
 mod tests {
     use super::*;
 
-    fn bucket(name: &str, endpoint: &str, created: &str) -> BucketId {
-        BucketId { name: name.into(), endpoint: endpoint.into(), created: created.into() }
+    fn bucket(name: &str, created: &str) -> BucketId {
+        BucketId { name: name.into(), created: created.into() }
     }
 
     fn object(key: &str, size: u64) -> Version {
@@ -136,10 +126,9 @@ mod tests {
 
     #[test]
     fn a_record_applies_only_to_the_object_that_it_was_written_with() {
-        let origin =
-            Origin::for_copy_of(&bucket("b", "h:1", "a&b=c"), &object("k", 3), &HeaderMap::new());
+        let origin = Origin::for_copy_of(&bucket("b", "a&b=c"), &object("k", 3), &HeaderMap::new());
         assert_eq!(Origin::of(&object("k", 3), &head(&origin)).as_ref(), Some(&origin));
-        let rewritten = Version { etag: Some(String::new()), ..object("k", 3) };
+        let rewritten = Version { etag: Some("1f-key".into()), ..object("k", 3) };
         for changed in [object("renamed", 3), object("k", 4), rewritten] {
             assert_eq!(Origin::of(&changed, &head(&origin)), None, "{changed:?}");
         }
@@ -150,12 +139,11 @@ mod tests {
         let of = |source: &BucketId, head: &HeaderMap| {
             Origin::for_copy_of(source, &object("k", 3), head)
         };
-        let (source, original) = (bucket("b", "h:1", "monday"), HeaderMap::new());
+        let (source, original) = (bucket("b", "monday"), HeaderMap::new());
         let copy = of(&source, &original);
         assert!(copy.supersedes(&copy));
-        assert!(of(&bucket("b", "proxy:2", "monday"), &original).supersedes(&copy));
-        assert!(!of(&bucket("b", "h:2", "tuesday"), &original).supersedes(&copy));
-        assert!(!of(&bucket("other", "h:1", "monday"), &original).supersedes(&copy));
+        assert!(!of(&bucket("b", "tuesday"), &original).supersedes(&copy));
+        assert!(!of(&bucket("other", "monday"), &original).supersedes(&copy));
         assert!(!of(&source, &head(&copy)).supersedes(&copy), "the source has become a copy");
     }
 }

@@ -195,11 +195,7 @@ impl Store {
             let bucket = document.descendants().find(|it| field(*it, "Name") == Some(name))?;
             Some(field(bucket, "CreationDate")?.to_owned())
         });
-        Ok(BucketId {
-            name: name.to_owned(),
-            endpoint: self.host.clone(),
-            created: created.unwrap_or_else(|| host.to_owned()),
-        })
+        Ok(BucketId { name: name.to_owned(), created: created.unwrap_or_else(|| host.to_owned()) })
     }
 
     /// The response, whatever its status.

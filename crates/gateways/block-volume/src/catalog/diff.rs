@@ -335,7 +335,13 @@ impl Disks {
         {
             tracing::warn!(disk = name, %error, "failed to discard an incomplete import");
         }
-        applied.and(disk.close(&CancellationToken::new(), false).await)?;
+        let closed = disk.close(&CancellationToken::new(), false).await;
+        if let (Err(_), Some(from)) = (&applied, &diff.from)
+            && let Err(error) = Box::pin(self.rollback(name, from, false)).await
+        {
+            tracing::warn!(disk = name, %error, "failed to roll an incomplete import back");
+        }
+        applied.and(closed)?;
         match &diff.to {
             Some(to) => self.take_snapshot(name, to, diff.ids.clone().map(|(_, to)| to)).await,
             None => Ok(()),

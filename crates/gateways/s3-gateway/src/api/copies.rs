@@ -96,7 +96,7 @@ fn describes_data(name: &str) -> bool {
 /// The metadata that a copy takes from its source.
 fn inherited(source: &Key) -> BTreeMap<String, String> {
     let mut metadata = source.metadata.clone();
-    gdpr::forget_secret(&mut metadata);
+    metadata.retain(|name, _| !gdpr::INTERNAL.contains(&name.as_str()));
     metadata.remove(properties::REDIRECT);
     metadata.retain(|name, _| {
         !describes_data(name) && name != OBJECT_ACL && !properties::OF_VERSION.contains(&&**name)

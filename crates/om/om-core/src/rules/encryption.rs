@@ -5,6 +5,8 @@
 //! is stored with the file as the KMS encrypted it. The parts of an upload share the upload's data
 //! key, and each has an IV of its own.
 
+use std::ops::ControlFlow;
+
 use om_proto::{
     BucketEncryptionInfoProto, FileEncryptionInfoProto, KeyArgs, OmRequest, Status, Type,
 };
@@ -13,8 +15,12 @@ use crate::FeatureLevel;
 use crate::error::{Failure, OmError};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, uploads};
+use crate::rows::tables::{self, META_SLOT};
 use crate::rules::Rules;
 use crate::rules::caller::Caller;
+
+/// The prefix of the rows of `metaTable` that name the buckets whose parts may have IVs. Each has the bucket's object id.
+const PART_IVS: &str = "#PART-IVS";
 
 /// What a request needs from the KMS.
 #[derive(Clone, PartialEq, Debug)]
@@ -108,6 +114,44 @@ pub(crate) fn share_with_part(
         Err(Failure::Rejected(_)) => Ok(()),
         Err(failure) => Err(failure),
     }
+}
+
+fn object_id(info: &om_proto::BucketInfo) -> String {
+    info.object_id().to_string()
+}
+
+/// Records that a part of this bucket gets an IV. Its blocks can move to versions and snapshots, but never to another bucket.
+pub(crate) fn note_part_iv(ns: &mut Namespace<'_>, bucket: &Bucket) -> Result<(), Failure> {
+    let (volume, name) = bucket.names();
+    let (row, id) = (
+        [PART_IVS.as_bytes(), &tables::bucket_key(volume, name)].concat(),
+        object_id(&bucket.info),
+    );
+    if ns.get_bytes(META_SLOT, &row)?.as_deref() != Some(id.as_bytes()) {
+        ns.put_bytes(META_SLOT, row, Some(id.into()));
+    }
+    Ok(())
+}
+
+/// Describes a bucket whose parts may have IVs, which programs below [`FeatureLevel::REVOCATIONS`] would ignore and drop.
+///
+/// # Errors
+/// The store failed.
+pub fn bucket_with_part_ivs(ns: &Namespace<'_>) -> Result<Option<String>, Failure> {
+    let mut noted = Vec::new();
+    ns.scan_prefix(META_SLOT, PART_IVS.as_bytes(), None, &mut |row, id| {
+        noted.push((row[PART_IVS.len()..].to_vec(), id.to_vec()));
+        ControlFlow::Continue(())
+    })?;
+    for (row, id) in noted {
+        if ns.get(&tables::BUCKET, &row)?.is_some_and(|info| object_id(&info).as_bytes() == id) {
+            let name = String::from_utf8_lossy(&row);
+            return Ok(Some(format!(
+                "The bucket {name} has encrypted parts with IVs of their own"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// The encryption that a bucket is to have.

@@ -70,8 +70,7 @@ pub fn export(
         om_core::usage::invalidate(&mut batch);
         store.write(batch, Durability::Synced)?;
         store.flush()?;
-        let (cache, now_ms) = (TableCache::new(Arc::new(store)), crate::ids::now_ms());
-        crate::upgrade::java_guard::lift(&settings.directory, &cache, now_ms).map(drop)
+        crate::upgrade::java_guard::lift(&settings, &TableCache::new(Arc::new(store))).map(drop)
     })?;
     if settings.members.len() > 1 {
         let index = applied.unwrap_or(0);

@@ -224,6 +224,10 @@ pub fn copy(session: &Session, args: &CopyArgs) -> Result<(), Failure> {
         gdpr::forget_secret(&mut metadata);
         let like = new_key(session, &bucket, replication)?;
         metadata.extend(like.metadata);
+        // No client could remove both layers.
+        if om_proto::object::is_encrypted(metadata.keys()) {
+            metadata.remove(gdpr::FLAG);
+        }
         let new = NewKey { size: reader.length(), metadata, ..like };
         let (volume, tags) = (&address.volume, reader.key().tags.clone());
         let opened = client.create_key_if(volume, &address.bucket, to, new, tags, Condition::None);

@@ -171,8 +171,8 @@ fn corrupt_replicas_are_reported(cluster: &Cluster) {
     fs::write(file, vec![8; LARGE_BYTES]).unwrap();
 
     let outcome = cluster.run("debug replicas verify --checksums /vol");
-    assert!(outcome.err.contains("Keys failed checksum verification: 1\n"), "{}", outcome.err);
-    let report = outcome.json();
+    outcome.fails(255, "Keys failed checksum verification: 1\n");
+    let report = &outcome.documents()[0];
     assert_eq!(
         (&report["pass"], &report["keys"][0]["name"]),
         (&json!(false), &json!("dir/sub/large"))

@@ -298,7 +298,11 @@ fn write_single(name: &str, value: &Value, xml: &mut String) -> Result<(), Strin
             if let Some((field, _)) = fields.iter().find(|(_, it)| is_filter && is_empty_list(it)) {
                 return Err(format!("{field} of a filter must not be an empty list"));
             }
+            let before = xml.len();
             fields.iter().try_for_each(|(name, it)| write_element(name, it, xml))?;
+            if name == "Prefix" || xml.len() == before && !may_be_empty(name) {
+                return Err(format!("{name} has no value"));
+            }
         }
         Value::String(text) if is_filter => {
             return Err(format!("{name} must have fields such as Prefix, got {text:?}"));

@@ -28,6 +28,9 @@ impl Write for CreateKeyRequest {
         let args = self.key_args;
         let client = self.client_id.unwrap_or(0);
         let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        if args.part_iv.is_some() {
+            crate::rules::encryption::note_part_iv(tx.ns, &bucket)?;
+        }
         let walk = implicit_directories::walk_to_new_key(
             tx,
             &bucket,

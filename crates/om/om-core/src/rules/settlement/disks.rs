@@ -139,17 +139,22 @@ fn is_routine(
 }
 
 /// The feature of a bucket with which a disk cannot be written.
-fn obstacle(info: &BucketInfo) -> Option<&'static str> {
+fn obstacle(ns: &Namespace<'_>, info: &BucketInfo) -> Option<&'static str> {
     let has_gdpr = property(info, "gdprEnabled").is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let has_versions = info.is_version_enabled || Versioning::of(info) == Versioning::On;
-    has_versions.then_some("versioning").or(has_gdpr.then_some("GDPR"))
+    let has_encryption = ns.has_level(crate::FeatureLevel::REVOCATIONS)
+        && crate::rules::server_side_encryption::is_required(info);
+    (has_versions.then_some("versioning").or(has_gdpr.then_some("GDPR")))
+        .or(has_encryption.then_some("default encryption"))
 }
 
 fn check_buckets(ns: &Namespace<'_>, before: &Namespace<'_>) -> Result<(), Failure> {
     for edit in ns.edits().iter().filter(|edit| edit.slot == tables::BUCKET.slot) {
         let [old, new] = [before, ns].map(|ns| ns.get(&tables::BUCKET, &edit.key));
         let Some((old, new)) = old?.zip(new?) else { continue };
-        let Some(feature) = obstacle(&new).filter(|_| obstacle(&old).is_none()) else { continue };
+        let Some(feature) = obstacle(ns, &new).filter(|_| obstacle(ns, &old).is_none()) else {
+            continue;
+        };
         let (volume, name) = (&old.volume_name, &old.bucket_name);
         if (DiskKeys { ns: before, bucket: &before.bucket(volume, name)? }).exist()? {
             let message = format!(

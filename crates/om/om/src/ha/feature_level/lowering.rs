@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hadoop_rpc::server::RpcError;
-use om_core::{Agreed, Failure, FeatureLevel, Namespace, command};
+use om_core::{Agreed, Failure, FeatureLevel, Namespace, command, encryption};
 use om_proto::Type;
 use ozone_http::diagnosis::{Finding, Kind};
 
@@ -139,6 +139,17 @@ fn account_restriction(levels: &FeatureLevels) -> Result<Option<(String, &'stati
 
 /// Rejects a level at which something that is stored would not be enforced.
 fn check_unneeded(levels: &FeatureLevels, to: FeatureLevel) -> Result<(), String> {
+    let (needed, cache) = (FeatureLevel::REVOCATIONS, levels.tables.get());
+    if to < needed
+        && let Some(data) =
+            encryption::bucket_with_part_ivs(&Namespace::new(&cache, &Agreed::default()))
+                .map_err(|error| format!("Failed to read the buckets: {error}"))?
+    {
+        return Err(format!(
+            "{data}, which needs feature level {needed}. Set ozone.om.mpu.part.encryption.iv.enabled=false, copy its keys to a new \
+             bucket, and delete it"
+        ));
+    }
     let needed = FeatureLevel::ACCOUNT;
     // Below that level, users cannot be changed any more, and a return to Java Ozone must be able to go on.
     let is_relevant = levels.current().level >= needed || levels.tables.get().has_single_account();
