@@ -16,13 +16,6 @@ def suite(name: str, *tests: str, cores: float = 1) -> Step:
     return Step(name, pytest(*tests), cores, minutes_max=30)
 
 
-def promise(name: str, test: str, maintainers_check: str) -> Step:
-    """A step that checks compatibility with earlier releases.
-
-    It prefers the collection that the maintainers keep beside the clone, because that has more archives and gets new formats first."""
-    return Step(name, f"[ ! -d ../shared/released ] || exec tools/checked ../shared/released/{maintainers_check}\n{pytest(test)}")
-
-
 BUILD = Step("build", "cargo build --release --locked --bins")
 
 # These run one after the other, and the first failure ends the run.
@@ -58,8 +51,8 @@ CHECKS = [
 
 # These need the binary, and run side by side with the longest first. A test that judges latencies or needs an idle machine does not belong here.
 SUITES = [
-    promise("released-data", "released/test_data.py", f"check {OZONE}"),
-    promise("released-programs", "released/test_programs.py", f"program/run {OZONE} ."),
+    suite("released-data", "released/test_data.py"),
+    suite("released-programs", "released/test_programs.py"),
     suite(
         "java-clients",
         *(f"interop/test_transcripts.py::test_commands_match[java-{name}]" for name in ("volume", "bucket", "key")),

@@ -33,26 +33,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "IntraDatanodeProtocolService",
             "InterSCMProtocolService",
         ],
-        daemon_fields: &[
-            ("CloseContainerCommandProto", "originNodeId"),
-            ("CloseContainerCommandProto", "lastSequenceId"),
-            ("ContainerInfoProto", "reported"),
-            ("ContainerReplicaProto", "lastLogTerm"),
-            ("ContainerReplicaProto", "tailSequenceId"),
-            ("ContainerReplicaProto", "hasPendingDeletions"),
-            ("ContainerReplicaProto", "deletedBlocksChecksum"),
-            ("ContainerReplicaProto", "undecodableBlocks"),
-            ("DeleteContainerCommandProto", "keptSequenceId"),
-            ("Node", "millisSinceHeartbeat"),
-            ("Node", "fullVolumes"),
-            ("Node", "failedLogVolumes"),
-            ("NodeReportProto", "repairsCells"),
-            ("NodeReportProto", "thinContainers"),
-            ("ReconstructECContainersCommandProto", "otherSources"),
-            ("ReconstructECContainersCommandProto", "inPlace"),
-            ("ReconstructECContainersCommandProto", "verifyData"),
-            ("SCMCloseContainerRequestProto", "originsLost"),
-        ],
         ..Default::default()
     }
     .generate()?;

@@ -4,7 +4,9 @@ Each `data/FORMAT-COMMIT-….tar.xz` is the data directory of an `ozone local ru
 the place of the OM's directory. The keys and secrets in them protect nothing.
 """
 
+import json
 import pathlib
+import shutil
 import tarfile
 
 import pytest
@@ -17,6 +19,8 @@ from tests.released.stored import FORMATS
 from tests.s3.gateway import write_keys
 
 DATA = pathlib.Path(__file__).with_name("data")
+# The tables that no background service changes in an idle cluster.
+REPLAYED_TABLES = ("volumeTable", "bucketTable", "keyTable", "fileTable", "directoryTable", "s3VersionTable", "s3SecretTable", "s3UserPolicyTable")
 
 
 @pytest.mark.parametrize("name", sorted(path.name.removesuffix(".tar.xz") for path in DATA.glob("*.tar.xz")))
@@ -31,6 +35,28 @@ def test_released_data_opens_whole(clusters: Clusters, name: str) -> None:
     clusters.start(cluster)
     for stored in FORMATS[:data_format]:
         stored.check(cluster)
+
+
+@pytest.mark.parametrize("archive", sorted(DATA.glob("*-killed.tar.xz")), ids=lambda path: path.name.removesuffix(".tar.xz"))
+def test_the_whole_log_replays_to_the_stored_rows(clusters: Clusters, archive: pathlib.Path) -> None:
+    """A killed OM replays each entry by the rules of its own feature level, and few archives end with an entry that is not applied."""
+    cluster = clusters.add(Released(clusters, int(archive.name.partition("-")[0])))
+    database = cluster.data_directory / "om/om.db"
+    cluster.skip_fsck("the cluster is stopped")
+
+    def rows(keeps_database: bool) -> dict[str, object]:
+        shutil.rmtree(cluster.data_directory, ignore_errors=True)
+        cluster.unpack(archive)
+        if not keeps_database:
+            shutil.rmtree(database)
+        cluster.start()
+        cluster.stop()
+        return {
+            table: json.loads(run(cluster.binary, "debug", "ldb", f"--db={database}", "scan", f"--cf={table}").stdout) for table in REPLAYED_TABLES
+        }
+
+    stored = rows(keeps_database=True)
+    assert stored["keyTable"] and rows(keeps_database=False) == stored
 
 
 def test_the_data_of_the_next_release_opens_whole(clusters: Clusters, pytestconfig: pytest.Config) -> None:

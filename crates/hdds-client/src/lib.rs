@@ -24,7 +24,6 @@ pub mod leader_search;
 #[doc(hidden)]
 pub mod moved_server;
 pub mod raft_group;
-mod released;
 pub mod reserve;
 mod rpc_transport;
 pub mod scan;
@@ -39,6 +38,5 @@ pub use block::{
 };
 pub use datanode::{CommandStream, Datanodes, Transport, command};
 pub use error::BlockError;
-pub use released::ring;
 pub use rpc_transport::RpcTransport;
 pub use settings::{BlockSettings, WatchLevel};

@@ -19,7 +19,6 @@ mod environment;
 mod error;
 mod expand;
 mod load;
-mod released;
 mod site;
 mod standing;
 mod system;

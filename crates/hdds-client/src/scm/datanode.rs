@@ -104,21 +104,12 @@ impl ScmDatanodeClient {
         Verdict::decode(response).map_err(|error| ScmError::Malformed(error.to_string()))
     }
 
-    /// Registers the datanode and sends its initial reports. The caller must check `error_code` in
+    /// Registers the datanode with its initial reports and the OM services that it remembers. The caller must check `error_code` in
     /// the response.
     ///
     /// # Errors
     /// See [`ScmError`].
     pub async fn register(
-        &self,
-        request: ScmRegisterRequestProto,
-    ) -> Result<ScmRegisteredResponseProto, ScmError> {
-        self.register_remembering(request, Vec::new()).await
-    }
-
-    /// As [`Self::register`], with the OM services that the datanode remembers.
-    #[doc(hidden)]
-    pub async fn register_remembering(
         &self,
         request: ScmRegisterRequestProto,
         om_services: Vec<String>,
@@ -129,29 +120,12 @@ impl ScmDatanodeClient {
         Ok(*response.ok_or_else(|| missing("registerResponse"))?)
     }
 
-    /// Sends a heartbeat with reports. The response carries SCM's commands.
+    /// Sends a heartbeat with reports, and with the commit indexes that SCM returns at the next [`Self::claim`]. Returns SCM's commands,
+    /// and the OM services that the datanode should remember.
     ///
     /// # Errors
     /// See [`ScmError`].
     pub async fn send_heartbeat(
-        &self,
-        request: ScmHeartbeatRequestProto,
-    ) -> Result<ScmHeartbeatResponseProto, ScmError> {
-        Ok(self.send_heartbeat_remembering(request).await?.0)
-    }
-
-    /// As [`Self::send_heartbeat`], and also returns the OM services that the datanode should remember.
-    #[doc(hidden)]
-    pub async fn send_heartbeat_remembering(
-        &self,
-        request: ScmHeartbeatRequestProto,
-    ) -> Result<(ScmHeartbeatResponseProto, Vec<String>), ScmError> {
-        self.send_heartbeat_with_commits(request, &LogCommits::default()).await
-    }
-
-    /// As [`Self::send_heartbeat_remembering`], with the commit indexes that SCM returns at the next [`Self::claim`].
-    #[doc(hidden)]
-    pub async fn send_heartbeat_with_commits(
         &self,
         request: ScmHeartbeatRequestProto,
         commits: &LogCommits,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hdds_client::addresses::HostPort;
 use hdds_client::scm::{ScmBlockClient, ScmClient, ScmClientSettings, ScmDatanodeClient, ScmError};
 use hdds_proto::block::{AllocateScmBlockRequestProto, KeyBlocks};
+use hdds_proto::claims::LogCommits;
 use hdds_proto::container::{ScmContainerLocationRequest, Type};
 use hdds_proto::hdds::{self, scm_command_proto::Type as CommandType};
 use hdds_types::{ContainerId, DatanodeId, PipelineId};
@@ -101,7 +102,7 @@ impl FakeDatanode {
                 software_layout_version: 10,
             }),
         };
-        self.client.register(request).await.unwrap()
+        self.client.register(request, Vec::new()).await.unwrap()
     }
 
     /// One heartbeat; pipelines are joined as told.
@@ -115,7 +116,7 @@ impl FakeDatanode {
             }],
             ..Default::default()
         };
-        let answer = self.client.send_heartbeat(request).await.unwrap();
+        let answer = self.client.send_heartbeat(request, &LogCommits::default()).await.unwrap().0;
         assert_eq!(answer.datanode_uuid, self.id.to_string());
         for command in answer.commands {
             assert!(command.term.is_some());
@@ -245,7 +246,7 @@ async fn a_full_datanode_is_named_with_a_retryable_status_and_gets_pipelines_wit
             node_report: Some(node_report),
             ..Default::default()
         };
-        nodes[0].client.send_heartbeat(request).await.unwrap().commands
+        nodes[0].client.send_heartbeat(request, &LogCommits::default()).await.unwrap().0.commands
     };
     scm.shared.with(|core, _| core.rules.degraded_pipelines = false);
     report(0).await;

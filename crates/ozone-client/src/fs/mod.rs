@@ -17,7 +17,6 @@ mod handle;
 mod listing;
 mod modes;
 mod pattern;
-mod released;
 mod resolved_path;
 mod settings;
 mod trash;
@@ -43,7 +42,6 @@ pub use listing::{Page, Summary};
 pub use modes::TreePath;
 #[doc(hidden)]
 pub use modes::configured_umask;
-pub use released::Place;
 pub use resolved_path::ResolvedPath;
 pub use settings::FsSettings;
 pub use trash::{Expunged, Trash};

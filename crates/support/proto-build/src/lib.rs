@@ -42,9 +42,6 @@ pub struct Messages<'a> {
     pub grpc: &'a [&'a str],
     /// Where the messages of other packages live, e.g. `(".hadoop.hdds", "::hdds_proto::hdds")`.
     pub elsewhere: &'a [(&'a str, &'a str)],
-    /// Fields, by message and name, that exist only with the feature `daemon` of the crate that is built. The client libraries
-    /// expose these messages, and a new field would break their users' struct literals.
-    pub daemon_fields: &'a [(&'a str, &'a str)],
 }
 
 impl Messages<'_> {
@@ -55,12 +52,7 @@ impl Messages<'_> {
     pub fn generate(&self) -> Result<(), Box<dyn Error>> {
         let mut set = protox::compile(self.files, [proto_directory()?])?;
         let stubs = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
-        let is_daemon = std::env::var_os("CARGO_FEATURE_DAEMON").is_some();
         for file in &mut set.file {
-            for message in file.message_type.iter_mut().filter(|_| !is_daemon) {
-                let name = message.name().to_owned();
-                message.field.retain(|field| !self.daemon_fields.contains(&(&name, field.name())));
-            }
             file.service.retain(|service| stubs && self.grpc.contains(&service.name()));
         }
 

@@ -263,7 +263,7 @@ impl Endpoint {
             pipeline_reports: reports::pipeline_report(services),
             data_node_layout_version: Some(reports::layout(services)),
         };
-        let response = self.client.register_remembering(request, om_services).await?;
+        let response = self.client.register(request, om_services).await?;
         if response.error_code() != ErrorCode::Success {
             bail!(
                 "SCM rejected the registration of this datanode; check that both have the same software layout version"
@@ -337,7 +337,7 @@ impl Endpoint {
             Some(self.node.commands.queue_report(self.node.replication.count()));
         let begun = Instant::now();
         let commits = reports::log_commits(services);
-        let answer = self.client.send_heartbeat_with_commits(request, &commits).await;
+        let answer = self.client.send_heartbeat(request, &commits).await;
         self.node.heartbeats.done(begun.elapsed(), answer.is_err());
         let mut undelivered = mail;
         undelivered.node_due |= node;
