@@ -29,6 +29,7 @@ def test_a_single_om_can_be_rolled_back_until_it_is_finalized(clusters, previous
         cluster.binary = str(program)
         cluster.start()
 
+    cluster.admin.run("sh", "volume", "create", "/before")
     restart(clusters.binary)
     cluster.admin.run("sh", "volume", "create", "/after")
     assert cluster.admin.run("admin", "om", "finalizationstatus").strip() == "FINALIZATION_REQUIRED"

@@ -19,8 +19,8 @@ from tests.released.stored import FORMATS
 from tests.s3.gateway import write_keys
 
 DATA = pathlib.Path(__file__).with_name("data")
-# The tables that no background service changes in an idle cluster.
-REPLAYED_TABLES = ("volumeTable", "bucketTable", "keyTable", "fileTable", "directoryTable", "s3VersionTable", "s3SecretTable", "s3UserPolicyTable")
+# The tables that no background service changes in an idle cluster. The volume s3v is in no log.
+REPLAYED_TABLES = ("bucketTable", "keyTable", "fileTable", "directoryTable", "s3VersionTable", "s3SecretTable", "s3UserPolicyTable")
 
 
 @pytest.mark.parametrize("name", sorted(path.name.removesuffix(".tar.xz") for path in DATA.glob("*.tar.xz")))
@@ -51,12 +51,14 @@ def test_the_whole_log_replays_to_the_stored_rows(clusters: Clusters, archive: p
             shutil.rmtree(database)
         cluster.start()
         cluster.stop()
-        return {
-            table: json.loads(run(cluster.binary, "debug", "ldb", f"--db={database}", "scan", f"--cf={table}").stdout) for table in REPLAYED_TABLES
-        }
+        scans = {table: run(cluster.binary, "debug", "ldb", f"--db={database}", "scan", f"--cf={table}").stdout for table in REPLAYED_TABLES}
+        # Both numbers mean that a block is in no part. Format 1 stored 0 where a commit named none.
+        return {table: json.loads(text.replace('"partNumber" : -1', '"partNumber" : 0')) for table, text in scans.items()}
 
     stored = rows(keeps_database=True)
-    assert stored["keyTable"] and rows(keeps_database=False) == stored
+    assert stored["keyTable"]
+    for table, replayed in rows(keeps_database=False).items():
+        assert replayed == stored[table], table
 
 
 def test_the_data_of_the_next_release_opens_whole(clusters: Clusters, pytestconfig: pytest.Config) -> None:
