@@ -91,6 +91,8 @@ describe("an administrator", () => {
     const live = await local.ozone("fs", "-ls", "-R", "/analytics/warehouse");
     assert(live.includes("q1.parquet") && !live.includes("q4.parquet"), live);
     await page.goto(`${local.url}#/volumes?path=/analytics/warehouse/sales/&view=snapshots`);
+    // Otherwise the report of the first restore would stay.
+    await page.reload();
     await rows(page, "snapshots", 1);
     await press(page, "Restore");
     await reported(page, /^Restored \d+ /);

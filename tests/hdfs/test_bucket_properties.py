@@ -206,6 +206,8 @@ def test_a_copy_keeps_its_encryption_or_fails(cluster: S3Cluster) -> None:
     encrypt_by_default(bucket := new_bucket(cluster))
     bucket.put("a")
     assert "through the S3 gateway" in cluster.attempt("fs", "-cp", bucket.ofs("a"), bucket.ofs("b")).stderr
+    (plain := new_bucket(cluster)).put("next")
+    assert cluster.attempt("fs", "-cat", bucket.ofs("a"), plain.ofs("next")).stdout == "next"
     cluster.ozone("sh", "key", "cp", f"/s3v/{bucket}", "a", "c")
     assert bucket.keys() == ["a", "c"] and bucket.get("c") == b"a"
 

@@ -3,6 +3,8 @@
 import pytest
 
 from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site
+from tests.harness.ports import listens
 from tests.harness.process import run
 from tests.interop.deployment import NO_DELETION, Mixed
 from tests.interop.shell import connect
@@ -54,6 +56,7 @@ def test_java_starts_only_once_it_would_destroy_nothing(clusters: Clusters, name
 
     run(clusters.binary, *cluster.config(name), "repair", *repair.split())
     cluster.start_daemon(name)
-    cluster.wait_for("Java's web port", lambda: "HTTP server of" in cluster.log(name), cluster.processes[name])
+    port = read_site(cluster.root / "conf" / name)["ozone.om.address" if name == "om1" else "hdds.container.ipc.port"].rpartition(":")[2]
+    cluster.wait_for("Java's daemon", lambda: listens(f"{cluster.host(name)}:{port}"), cluster.processes[name])
     ours.retry(f"sh key info {BUCKET}/k", SECONDS_MAX)
     ours.assert_content(f"{BUCKET}/k", content)

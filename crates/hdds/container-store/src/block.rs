@@ -643,7 +643,8 @@ fn with_last_chunk(
     Ok(block)
 }
 
-fn is_incremental(data: &BlockData) -> bool {
+/// Whether a chunk list continues the stored one, instead of replacing it.
+pub fn is_incremental(data: &BlockData) -> bool {
     has(&data.metadata, INCREMENTAL)
 }
 

@@ -95,7 +95,7 @@ mod schemas {
 }
 
 pub use archive::{ArchiveWriter, Archived};
-pub use block::{CommittedBlock, PutBlock};
+pub use block::{CommittedBlock, PutBlock, is_incremental};
 pub use chunk::ChunkWrite;
 pub use chunk_layout::ChunkLayout;
 pub use container::Container;

@@ -29,7 +29,7 @@ use crate::settings::Settings;
 use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::{Storage, group_id};
-use crate::upgrade::LevelHold;
+use crate::upgrade::{LevelHold, java_guard};
 use crate::{database, ha, identity, init, takeover};
 
 /// Describes the Ozone Manager of this machine and its files.
@@ -257,6 +257,10 @@ fn install(
         let cause = if inspection { Cause::Inspection } else { Cause::Restore };
         let applied = begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
         init::write_restored(settings, cluster_id, layout, source.archives)?;
+        java_guard::after_restore(
+            settings,
+            &database::open(directory, database::CACHE_BYTES_SMALL, None)?,
+        )?;
         if let Some(level) = source.held_level {
             LevelHold::restore(directory).hold(FeatureLevel::from_number(level))?;
         }

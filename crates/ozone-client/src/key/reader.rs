@@ -160,9 +160,14 @@ impl Key {
         if !om_proto::object::is_encrypted(self.metadata.keys()) {
             return Ok(());
         }
+        Err(self.unreadable(om_proto::rejections::ENCRYPTED))
+    }
+
+    /// The error with which the Ozone Manager answers other clients.
+    fn unreadable(&self, reason: &str) -> ClientError {
         let KeySummary { volume, bucket, name, .. } = &self.summary;
-        let reason = om_proto::rejections::ENCRYPTED;
-        Err(ClientError::Invalid(format!("failed to read /{volume}/{bucket}/{name}: {reason}")))
+        let message = format!("Failed to read /{volume}/{bucket}/{name}: {reason}");
+        crate::OmError::new(om_proto::Status::NotSupportedOperation, message).into()
     }
 
     /// Checks that the key's size is the length of its data, which a server has to announce before it sends them.
@@ -173,10 +178,7 @@ impl Key {
         if self.encryption.is_some() || gdpr::decryptor(&self.metadata)?.is_none() {
             return Ok(());
         }
-        let KeySummary { volume, bucket, name, .. } = &self.summary;
-        Err(ClientError::Invalid(format!(
-            "failed to read /{volume}/{bucket}/{name}: it is encrypted for GDPR, so read it with `ozone sh key get`"
-        )))
+        Err(self.unreadable("it is encrypted for GDPR, so read it with `ozone sh key get`"))
     }
 
     /// Rejects a read of a closed key that lacks blocks. It is unknown which ones, so no offset can be trusted.

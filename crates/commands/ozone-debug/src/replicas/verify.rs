@@ -109,7 +109,7 @@ pub(super) fn run(session: &Session, args: &VerifyArgs) -> Result<(), Failure> {
         _ => session.print(&format!(" ],\n  \"pass\" : {pass}\n}}"))?,
     }
     verification.summarize(&address, &totals, outcome.is_ok(), begun);
-    outcome.and_then(|()| if pass { Ok(()) } else { Err(Failure::Said) })
+    outcome.and(if pass { Ok(()) } else { Err(Failure::Said) })
 }
 
 impl Verification<'_> {

@@ -25,6 +25,7 @@ pub mod stream;
 mod tombstones;
 pub(crate) mod verification;
 pub mod write;
+mod written_chunks;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,6 +54,7 @@ use scans::Scans;
 use tombstones::Tombstones;
 use verification::StreamedBlocks;
 use write::{Origin, leaves_container_sound};
+use written_chunks::WrittenChunks;
 
 pub use request::{container_id, kind};
 pub(crate) use request::{need, unsupported, written_block};
@@ -72,6 +74,7 @@ pub struct Dispatcher {
     pub(crate) held_chunks: HeldChunks,
     pub(crate) backlog: Backlog,
     pub(crate) streamed: StreamedBlocks,
+    written: Mutex<WrittenChunks>,
     /// The cells that were corrupted in transit.
     rejected: Mutex<RejectedChunks>,
     outbox: Arc<Outbox>,
@@ -100,6 +103,7 @@ impl Dispatcher {
             held_chunks: HeldChunks::default(),
             backlog: Backlog::default(),
             streamed: StreamedBlocks::default(),
+            written: Mutex::default(),
             rejected: Mutex::default(),
             outbox,
             close_threshold,
@@ -174,7 +178,7 @@ impl Dispatcher {
 
     fn verify(&self, request: &Request) -> Result<(), StoreError> {
         let Some(block) = written_block(request) else { return Ok(()) };
-        let verdict = verification::verify(request, &[]);
+        let verdict = self.verify_from_client(request, &[]);
         self.rejected.lock().review(block, request, verdict, |error| error)
     }
 

@@ -28,6 +28,24 @@ pub fn verify(request: &Request, bulk: &[u8]) -> Result<(), StoreError> {
         .map_err(|error| mismatch(request.container_id, &error))
 }
 
+impl super::Dispatcher {
+    /// As [`verify`], and also compares a chunk list that has no checksum with what its client has sent before.
+    pub(crate) fn verify_from_client(
+        &self,
+        request: &Request,
+        bulk: &[u8],
+    ) -> Result<(), StoreError> {
+        verify(request, bulk)?;
+        let Some(block) =
+            super::written_block(request).filter(|_| request.description_checksum.is_none())
+        else {
+            return Ok(());
+        };
+        self.written.lock().review(block, request).map_err(|error| mismatch(block.0, &error))?;
+        request.put_block.as_ref().map_or(Ok(()), |put| self.streamed.verify(&put.block_data))
+    }
+}
+
 /// The blocks that this datanode has received by Ratis streaming.
 #[derive(Default)]
 pub struct StreamedBlocks(Mutex<Streams>);

@@ -430,13 +430,7 @@ impl StateMachine for ContainerStateMachine {
         message::address(&mut request, self.group).map_err(io)?;
         let kind = dispatch::kind(&request).map_err(|error| to_ratis_error(&error))?;
         message::restore_bulk(&mut request, bulk.clone());
-        let verdict = verification::verify(&request, &bulk)
-            .and_then(|()| {
-                request
-                    .put_block
-                    .as_ref()
-                    .map_or(Ok(()), |put| self.dispatcher.streamed.verify(&put.block_data))
-            })
+        let verdict = (self.dispatcher.verify_from_client(&request, &bulk))
             .map_err(|error| to_ratis_error(&error))
             .and_then(|()| self.check(kind, &request, &bulk));
         match written_block(&request) {

@@ -138,6 +138,28 @@ async fn a_write_that_was_corrupted_in_transit_enters_no_log_and_can_be_sent_aga
 }
 
 #[tokio::test]
+async fn a_chunk_list_without_a_checksum_must_have_the_chunks_that_were_written() {
+    let disks = Disks::new();
+    let (dn, mut log) = (disks.start(), Vec::new());
+    let machine = open(&disks, &dn);
+    let of_java = |request| Request { description_checksum: None, ..request };
+    let [first, second] = [chunk(1, 0, b"hello"), chunk(1, 5, b"world")];
+    for (offset, data) in [(0, b"hello"), (5, b"world")] {
+        run(&machine, &mut log, of_java(write_chunk(1, offset, data))).await;
+    }
+    for changed in [chunk(1, 5, b"wurld"), chunk(1, 5, b"worl"), chunk(1, 4, b"world")] {
+        let put = to_message(of_java(put_block(1, vec![first.clone(), changed])));
+        assert!(machine.prepare(put, None).err().unwrap().message.contains("corrupted in transit"));
+    }
+    for chunks in [vec![first.clone()], vec![first, second]] {
+        assert_eq!(
+            run(&machine, &mut log, of_java(put_block(1, chunks))).await.result(),
+            Code::Success
+        );
+    }
+}
+
+#[tokio::test]
 async fn applying_the_log_again_changes_nothing() {
     let disks = Disks::new();
     let mut log = Vec::new();

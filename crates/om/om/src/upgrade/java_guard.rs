@@ -37,6 +37,12 @@ pub(crate) fn follow(directory: &Path, level: FeatureLevel) -> anyhow::Result<()
     set(directory, (level > FeatureLevel::BASE).then_some(true)).map(drop)
 }
 
+/// Guards a directory that a restore has written, if its tables need that.
+pub(crate) fn after_restore(settings: &Settings, cache: &TableCache) -> anyhow::Result<()> {
+    set(&settings.directory, Some(true))?;
+    lift(settings, cache).map(drop)
+}
+
 /// Lifts the guard of a stopped OM, unless its tables have data that need it. Returns these.
 pub(crate) fn lift(settings: &Settings, cache: &TableCache) -> anyhow::Result<Option<String>> {
     if !set(&settings.directory, None)? {
