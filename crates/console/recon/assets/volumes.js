@@ -45,7 +45,7 @@ export async function volumesPage(query) {
   const path = (query.get("path") ?? "").replace(/^\/?/, "/").replace(/\/?$/, "/");
   // A path that was typed without a final slash may name a file.
   const [, folder, name] = (query.get("path") ?? "").match(/^(\/?[^/]+\/[^/]+\/(?:.*\/)?)([^/]+)$/s) ?? [];
-  if (folder && name && !query.has("file") && (await openFile(path.slice(0, -1)).catch(() => null))) {
+  if (folder && name && !query.has("file") && !query.has("view") && (await openFile(path.slice(0, -1)).catch(() => null))) {
     return volumesPage(new URLSearchParams({ path: folder, file: name }));
   }
   const [parts, file] = [path.split("/").slice(1, -1), query.get("file")];
