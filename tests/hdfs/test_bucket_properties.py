@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import getpass
 import json
 import pathlib
@@ -77,15 +78,17 @@ def over_s3() -> Interface:
     )
 
 
-def over_webhdfs(cluster: S3Cluster) -> Interface:
-    def call(method: str, bucket: Bucket, key: str, query: str, data: bytes | None = None) -> bytes:
-        url = f"http://{address(cluster, 'webhdfs')}/webhdfs/v1/s3v/{bucket}/{key}?user.name={getpass.getuser()}&op={query}"
-        request = urllib.request.Request(url, data, {"Content-Type": "application/octet-stream"}, method=method)
-        try:
-            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read()
-        except urllib.error.HTTPError as error:
-            raise Rejected(error.read().decode()) from None
+def call_webhdfs(cluster: S3Cluster, method: str, bucket: Bucket, key: str, query: str, data: bytes | None = None) -> bytes:
+    url = f"http://{address(cluster, 'webhdfs')}/webhdfs/v1/s3v/{bucket}/{key}?user.name={getpass.getuser()}&op={query}"
+    request = urllib.request.Request(url, data, {"Content-Type": "application/octet-stream"}, method=method)
+    try:
+        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read()
+    except urllib.error.HTTPError as error:
+        raise Rejected(error.read().decode()) from None
 
+
+def over_webhdfs(cluster: S3Cluster) -> Interface:
+    call = functools.partial(call_webhdfs, cluster)
     return Interface(
         lambda bucket, key, data: call("PUT", bucket, key, "CREATE&overwrite=true&data=true", data),
         lambda bucket, key: call("GET", bucket, key, "OPEN"),
@@ -200,6 +203,16 @@ def test_erasure_coding_applies(cluster: S3Cluster, interface: Interface) -> Non
     interface.write(bucket, "key", data)
     assert json.loads(cluster.ozone("sh", "key", "info", f"/s3v/{bucket}/key"))["replicationConfig"]["replicationType"] == "EC"
     assert bucket.get("key") == data
+
+
+def test_a_rejected_write_affects_no_other_bucket(cluster: S3Cluster) -> None:
+    encrypt_by_default(encrypted := new_bucket(cluster))
+    plain, web = new_bucket(cluster), over_webhdfs(cluster)
+    web.write(plain, "file", b"data")
+    with pytest.raises(Rejected):
+        web.write(encrypted, "file", b"data")
+    call_webhdfs(cluster, "POST", plain, "file", "TRUNCATE&newlength=2")
+    assert plain.get("file") == b"da"
 
 
 def test_a_copy_keeps_its_encryption_or_fails(cluster: S3Cluster) -> None:

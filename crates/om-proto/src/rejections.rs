@@ -12,7 +12,7 @@ pub const NO_KEY_TO_COMMIT: &str = "Failed to commit key, as";
 pub const NO_PART_TO_COMMIT: &str = "Failed to commit Multipart Upload key, as";
 /// The start of the `INVALID_REQUEST` message for an identity request from a later release.
 pub const UNKNOWN_KIND: &str = "The request has no known";
-/// The end of the `NOT_SUPPORTED_OPERATION` message for plaintext in a bucket with default encryption.
+/// The end of the `INVALID_REQUEST` message for plaintext in a bucket with default encryption.
 pub const ENCRYPTION_REQUIRED: &str =
     "its bucket requires S3 server-side encryption, so write it through the S3 gateway";
 /// The end of the message for a read of an object with server-side encryption by a client that cannot decrypt it.

@@ -167,7 +167,7 @@ impl Key {
     fn unreadable(&self, reason: &str) -> ClientError {
         let KeySummary { volume, bucket, name, .. } = &self.summary;
         let message = format!("Failed to read /{volume}/{bucket}/{name}: {reason}");
-        crate::OmError::new(om_proto::Status::NotSupportedOperation, message).into()
+        crate::OmError::new(om_proto::Status::InvalidRequest, message).into()
     }
 
     /// Checks that the key's size is the length of its data, which a server has to announce before it sends them.

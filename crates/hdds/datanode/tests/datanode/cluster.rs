@@ -335,10 +335,11 @@ async fn what_is_written_through_a_pipeline_is_read_from_every_member() {
     let halves: Vec<&[u8]> = data.chunks(300_000).collect();
     let mut chunks = Vec::new();
     for (half, offset) in halves.iter().zip([0, 300_000]) {
-        let response = cluster.write(pipeline, write_chunk(1, offset, half)).await;
-        assert_eq!(response.result(), Code::Success, "{:?}", response.message);
-        let mut info = chunk(1, offset, half);
+        let (mut write, mut info) = (write_chunk(1, offset, half), chunk(1, offset, half));
         info.checksum_data = chunk_checksum::compute(Algorithm::Crc32, 16 << 10, half);
+        write.write_chunk.as_mut().unwrap().chunk_data = Some(info.clone());
+        let response = cluster.write(pipeline, write).await;
+        assert_eq!(response.result(), Code::Success, "{:?}", response.message);
         chunks.push(info);
     }
     let response = cluster.write(pipeline, put_block(1, chunks.clone())).await;

@@ -91,6 +91,11 @@ fn commit(eof: bool, chunks: &[(u64, &[u8])]) -> Request {
     request
 }
 
+/// Without this checksum, a chunk list must repeat the chunks that were written.
+fn described(request: Request) -> Request {
+    Request { description_checksum: chunk_checksum::description_checksum(&request), ..request }
+}
+
 fn incremental(eof: bool, chunks: &[(u64, &[u8])]) -> Request {
     let mut request = commit(eof, chunks);
     let mark = KeyValue { key: "incremental".to_owned(), value: None };
@@ -116,7 +121,7 @@ fn writers() -> Vec<(&'static str, Vec<Request>, Vec<u8>)> {
         ),
         (
             "overlapped",
-            vec![one(), write(1, b"ther"), commit(true, &[(0, b"other")])],
+            vec![one(), write(1, b"ther"), described(commit(true, &[(0, b"other")]))],
             b"other".to_vec(),
         ),
         ("hsynced", vec![one(), commit(false, &both[..1]), two(), commit(true, both)], grown()),

@@ -25,8 +25,9 @@ pub(crate) fn is_required(bucket: &BucketInfo) -> bool {
         && attributes::get(&bucket.metadata, s3::ENCRYPTION).is_some_and(|it| !it.is_empty())
 }
 
-fn unsupported(verb: &str, name: &str, reason: &str) -> OmError {
-    OmError::new(Status::NotSupportedOperation, format!("Failed to {verb} {name}: {reason}"))
+/// Clients take `NOT_SUPPORTED_OPERATION` for a property of the Ozone Manager, and fall back to other requests for all buckets.
+fn rejection(verb: &str, name: &str, reason: &str) -> OmError {
+    OmError::new(Status::InvalidRequest, format!("Failed to {verb} {name}: {reason}"))
 }
 
 fn has_gdpr(metadata: &[KeyValue]) -> bool {
@@ -43,9 +44,9 @@ pub(crate) fn check_write(
     if is_encrypted(metadata) || info.beinfo.is_some() {
         Ok(())
     } else if is_required(info) {
-        Err(unsupported("write", name, ENCRYPTION_REQUIRED))
+        Err(rejection("write", name, ENCRYPTION_REQUIRED))
     } else if has_gdpr(&info.metadata) && !has_gdpr(metadata) {
-        Err(unsupported(
+        Err(rejection(
             "write",
             name,
             "its bucket enforces GDPR, so write it with `ozone sh key put`",
@@ -67,7 +68,7 @@ pub(crate) fn check_part(
     match uploads::open_key(ns, bucket, &args.key_name, args.multipart_upload_id()) {
         Ok(upload) if is_encrypted(&upload.metadata) => {
             let reason = "its upload has S3 server-side encryption, which this client cannot apply";
-            Err(unsupported("write a part of", &args.key_name, reason).into())
+            Err(rejection("write a part of", &args.key_name, reason).into())
         }
         Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
         Err(failure) => Err(failure),
@@ -86,13 +87,13 @@ pub(crate) fn check_read(
     // The gateway of 0.6.0, which decrypts, is the only S3 client that names a version.
     let decrypts = request.s3_authentication.is_some() && args.version_id.is_some();
     if is_encrypted(&found.metadata) && !decrypts {
-        return Err(unsupported("read", &args.key_name, ENCRYPTED));
+        return Err(rejection("read", &args.key_name, ENCRYPTED));
     }
     if request.version() < VERSION_WITH_PART_IVS
         && key::blocks(found).any(|it| it.part_iv.is_some())
     {
         let reason = "its parts are encrypted with IVs of their own, which needs Ozonide's client or that of Java Ozone 2.3";
-        return Err(unsupported("read", &args.key_name, reason));
+        return Err(rejection("read", &args.key_name, reason));
     }
     Ok(())
 }
