@@ -1,7 +1,7 @@
 //! Reads a key of any volume with Ozone's client, as the visitor.
 
 use futures_util::stream;
-use om_proto::object::OF_ENCRYPTED;
+use om_proto::object::is_encrypted;
 use ozone_client::key::Key;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_gateway::{Download, Share};
@@ -17,7 +17,7 @@ use crate::reply::{Failure, Reply};
 async fn find(client: &OzoneClient, path: &str) -> Result<Key, Failure> {
     let [volume, bucket, name] = split(path);
     let key = ask(client.key(volume, bucket, name, false)).await?;
-    if OF_ENCRYPTED.iter().any(|property| key.metadata.contains_key(*property)) {
+    if is_encrypted(key.metadata.keys()) {
         let message = format!("{path} has S3's server-side encryption, so only S3 can read it");
         return Err(Failure::bad_request(message));
     }
